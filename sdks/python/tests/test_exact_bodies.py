@@ -62,10 +62,10 @@ def test_a_decimal_keeps_its_digits(digits):
     assert there_and_back(Payment, f'{{"amount": {digits}}}'.encode()).amount == Decimal(digits)
 
 
-def test_a_long_number_reaches_a_model_and_a_dict_whole():
+def test_a_long_number_is_exact_in_a_decimal_and_a_double_in_a_dict():
     body = b'{"amount": 1.000000000000000001, "share": 0.10000000000000001}'
     assert there_and_back(Transfer, body).amount == Decimal("1.000000000000000001")
-    assert there_and_back(dict, body) == {"amount": Decimal("1.000000000000000001"), "share": 0.1}
+    assert there_and_back(dict, body) == {"amount": 1.0, "share": 0.1}
 
 
 def test_a_field_outside_the_constructor_arrives():

@@ -18,6 +18,9 @@ from decimal import Decimal
 from typing import Any, Protocol
 from uuid import UUID
 
+from . import _digits
+from ._digits import Fraction
+
 # Takes a body and its content type.
 Decoder = Callable[[bytes, str], Any]
 # Takes a parsed value and its path, for errors.
@@ -38,26 +41,8 @@ class Codec(Protocol):
         """Decodes a body. `kind` is the handler's annotation, or `typing.Any`."""
 
 
-class _RoundedFloat(float):
-    """A number as a float is printed in 17 digits. A Decimal gets those digits."""
-
-    text = ""
-
-
-def _fraction(text: str) -> float | Decimal:
-    """A Decimal where a float would lose digits."""
-    number = float(text)
-    if (len(text) < 16 and math.isfinite(number)) or Decimal(repr(number)) == Decimal(text):
-        return number
-    if not math.isfinite(number) or len(text.lower().partition("e")[0].replace(".", "").strip("-0")) > 17:
-        return Decimal(text)
-    rounded = _RoundedFloat(number)
-    rounded.text = text
-    return rounded
-
-
 def _decimal(value: Any, path: str) -> Decimal:
-    return Decimal(value.text if isinstance(value, _RoundedFloat) else str(_expect(value, path, str, int, float)))
+    return Decimal(value.text if isinstance(value, Fraction) else str(_expect(value, path, str, int, float)))
 
 
 def _leaves(value: Any) -> Iterator[Any]:
@@ -78,13 +63,6 @@ def _dump_model(model: Any) -> Any:
     return plain
 
 
-def _load_model(kind: Any, value: Any) -> Any:
-    # From JSON, pydantic reads a number as a float, even for a Decimal.
-    if any(isinstance(leaf, Decimal) for leaf in _leaves(value)):
-        return kind.model_validate(value)
-    return kind.model_validate_json(json.dumps(value))
-
-
 def _datetime(text: str) -> datetime:
     # Python 3.10 reads neither the Z nor the fractions of other lengths that other languages write.
     return datetime.fromisoformat(re.sub(r"\.(\d+)", lambda digits: f".{digits[1]:0<6.6}", text.replace("Z", "+00:00")))
@@ -96,7 +74,6 @@ _FROM_TEXT: dict[Any, Callable[[str], Any]] = {
     UUID: UUID,
 }
 _LISTS: dict[Any, Any] = {list: list, collections.abc.Sequence: list, set: set, frozenset: frozenset, tuple: tuple}
-_LONG_NUMBER = re.compile(rb"[0-9][0-9.]{17}")
 _NAMES = {type(None): "null", bool: "a boolean", int: "an integer", float: "a number", str: "a string", list: "a list"}
 
 
@@ -120,12 +97,6 @@ def _plain(value: Any) -> Any:
 
 
 _encoder = json.JSONEncoder(default=_plain, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-
-_parser = json.JSONDecoder(parse_float=_fraction)
-
-
-def _parse(body: bytes) -> Any:
-    return _parser.decode(body.decode(json.detect_encoding(body), "surrogatepass"))
 
 
 def encode(value: object, codec: Codec | None = None) -> tuple[bytes, str]:
@@ -170,23 +141,26 @@ def _json_decoder(kind: Any, spelling: str) -> Decoder:
     if kind is str:
         return _text
     if hasattr(kind, "model_validate_json"):
-        return lambda body, _: _load_model(kind, _parse(body)) if _LONG_NUMBER.search(body) else kind.model_validate_json(body)
-    check = _compile(kind, {})
-    return lambda body, _: check(_parse(body), "$")
+        return lambda body, _: _digits.load_model(kind, body)
+    known: dict[Any, _Check] = {}
+    check = _compile(kind, known)
+    parse = _digits.parse if Decimal in known else json.loads
+    return lambda body, _: check(parse(body), "$")
 
 
 def _expect(value: Any, path: str, *kinds: type) -> Any:
     # Not isinstance: a boolean is no number.
-    found = float if isinstance(value, _RoundedFloat | Decimal) else type(value)
+    found = float if isinstance(value, Fraction) else type(value)
     if found not in kinds:
         raise ValueError(f"{path} is {_NAMES.get(found, 'an object')}, not {_NAMES.get(kinds[0], 'an object')}")
     return value
 
 
 def _compile(kind: Any, known: dict[Any, _Check]) -> _Check:
+    """`known` gets the classes that the type has, and Decimal if some part of it needs the digits of fractions."""
     origin, args = typing.get_origin(kind) or kind, typing.get_args(kind)
     if kind is Any or kind is object:
-        return lambda value, _: value
+        return lambda value, _: _digits.without_digits(value) if Decimal in known else value
     if kind is float:
         return lambda value, path: float(_expect(value, path, float, int))
     if kind in (None, type(None), bool, int, str):
@@ -203,7 +177,7 @@ def _compile(kind: Any, known: dict[Any, _Check]) -> _Check:
         members: list[enum.Enum] = list(kind)
         return functools.partial(_one_of, [(member.value, member) for member in members])
     if kind is Decimal:
-        return _decimal
+        return known.setdefault(Decimal, _decimal)
     if kind in _FROM_TEXT:
         return lambda value, path: _FROM_TEXT[kind](_expect(value, path, str))
     if origin is tuple and args and args[-1] is not ...:
@@ -216,7 +190,8 @@ def _compile(kind: Any, known: dict[Any, _Check]) -> _Check:
         entry = _compile(args[1] if args else Any, known)
         return lambda value, path: {key(k, path): entry(v, f"{path}.{k}") for k, v in _expect(value, path, dict).items()}
     if hasattr(kind, "model_validate_json"):
-        return lambda value, _: _load_model(kind, value)
+        known[Decimal] = _decimal
+        return lambda value, _: _digits.with_exact_numbers(kind.model_validate_json(json.dumps(value)), value)
     if isinstance(kind, type) and (dataclasses.is_dataclass(kind) or hasattr(kind, "__required_keys__")):
         return known.get(kind) or _compile_object(kind, known)
     raise TypeError(f"expected a type that a body can be decoded as, such as a dataclass, dict, str or bytes, but got {kind!r}")
@@ -294,7 +269,7 @@ def _fields(decoded: Any) -> dict[str, Any]:
 
 def _one_of(choices: list[tuple[Any, Any]], value: Any, path: str) -> Any:
     for written, choice in choices:
-        if type(written) is type(value) and written == value:
+        if type(written) is (float if isinstance(value, Fraction) else type(value)) and written == value:
             return choice
     raise ValueError(f"{path} is none of {[written for written, _ in choices]}")
 
