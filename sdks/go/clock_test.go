@@ -115,7 +115,8 @@ func TestADeadLetterIsNoResult(t *testing.T) {
 func TestTimeSkipsForAnUndoInDoubt(t *testing.T) {
 	ctx, server, client := start(t, "sagas: { order: { deadline: 15m, steps: [{ name: pay, queue: charge, undo: refund }] } }")
 	// In real time, neither this timeout nor the one slot's rests after its holds would end within the test.
-	p := ticketrail.NewParticipant(client, ticketrail.NewMemoryInbox(), ticketrail.WithTimeout(30*time.Minute), ticketrail.WithConcurrency(1))
+	p := ticketrail.NewParticipant(client, ticketrail.NewMemoryInbox(),
+		ticketrail.WithTimeout(30*time.Minute), ticketrail.WithConcurrency(1))
 	ticketrail.Step(p, "charge", func(context.Context, any, *ticketrail.Call) (any, error) {
 		return nil, errors.New("the gateway does not answer")
 	})

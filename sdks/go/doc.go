@@ -7,6 +7,7 @@
 //
 // With [Client.Outbox], a send or the start of a saga takes effect if and only if your PostgreSQL transaction commits.
 // [WorkTx], [StepTx] and [UndoTx] run a handler in one transaction with the record that its message is done.
+// [WithIsolation] sets its level, and [NewPgxInbox] makes it a pgx.Tx.
 //
 // # Bodies
 //

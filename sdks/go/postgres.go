@@ -142,7 +142,8 @@ func checkHandler[X any](inbox Inbox, queue string) (*PostgresInbox, error) {
 	if postgres == nil {
 		return nil, invalid("expected a PostgresInbox for the transactions of %q, but got %T", queue, inbox)
 	}
-	if has, takes := postgres.pool.txType(), reflect.TypeFor[X](); has != takes && (takes.Kind() != reflect.Interface || !has.Implements(takes)) {
+	has, takes := postgres.pool.txType(), reflect.TypeFor[X]()
+	if !has.AssignableTo(takes) {
 		return nil, invalid("expected a handler of %q that takes the inbox's %v, but it takes a %v", queue, has, takes)
 	}
 	return postgres, nil

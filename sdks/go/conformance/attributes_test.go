@@ -121,16 +121,19 @@ func (c column) inOwn(t *testing.T, options sql.TxOptions, run routine, want str
 // inHandlers runs a routine as a marked handler, a step and an undo. It expects this error and so many rows of each first attempt.
 func (c column) inHandlers(t *testing.T, run routine, want string, rows int, options ...ticketrail.WorkerOption) {
 	t.Helper()
-	ended := map[string]chan error{c.name + ".job": make(chan error, 1), c.name + ".step": make(chan error, 1), c.name + ".undo": make(chan error, 1)}
+	ended, ids := map[string]chan error{}, map[string]string{}
+	for _, kind := range []string{".job", ".step", ".undo"} {
+		ended[c.name+kind], ids[c.name+kind] = make(chan error, 1), c.newID(t)
+	}
 	client := c.server.Client(ticketrail.WithLogger(slog.New(slog.DiscardHandler)),
 		ticketrail.WithHandlerHook(func(ctx context.Context, task *ticketrail.Task, next func(context.Context) error) error {
-			err := next(ctx)
-			if ended[task.Queue] == nil {
-				return err
+			id, isTested := ids[task.Queue]
+			if !isTested {
+				return next(ctx)
 			}
-			select {
-			case ended[task.Queue] <- err:
-			default:
+			// A message that has timed out comes again, also in a later test.
+			if task.Failures == 0 && (task.Type == id || task.Saga != nil && task.Saga.SagaID == id) {
+				ended[task.Queue] <- next(ctx)
 			}
 			return nil
 		}))
@@ -146,13 +149,12 @@ func (c column) inHandlers(t *testing.T, run routine, want string, rows int, opt
 	for _, work := range []func(context.Context) error{c.serve(client, p, c.name, run, options), p.Run} {
 		workers.Go(func() { expect(t, "a worker", work(ctx), "") })
 	}
-	ids := map[string]string{}
-	for queue := range ended {
+	for queue, id := range ids {
 		var err error
-		if ids[queue] = c.newID(t); strings.HasSuffix(queue, ".job") {
-			_, err = client.Send(ctx, queue, ticketrail.Message{Body: ids[queue]})
+		if strings.HasSuffix(queue, ".job") {
+			_, err = client.Send(ctx, queue, ticketrail.Message{Body: id, Type: id})
 		} else {
-			_, err = client.StartSaga(ctx, ticketrail.Start{Definition: queue, ID: ids[queue], Input: ids[queue]})
+			_, err = client.StartSaga(ctx, ticketrail.Start{Definition: queue, ID: id, Input: id})
 		}
 		check(t, err)
 	}

@@ -90,10 +90,11 @@ func sqlLayer(db *sql.DB, join func(context.Context, *sql.Tx) txn, begin func(co
 		}
 		ticketrail.StepTx(p, name+".step", step)
 		ticketrail.UndoTx(p, name+".undo", step)
+		job := func(ctx context.Context, id string, _ *ticketrail.Task, tx *sql.Tx) (any, error) {
+			return step(ctx, id, nil, tx)
+		}
 		return func(ctx context.Context) error {
-			return ticketrail.WorkTx(ctx, client, inbox, name+".job", func(ctx context.Context, id string, _ *ticketrail.Task, tx *sql.Tx) (any, error) {
-				return step(ctx, id, nil, tx)
-			}, options...)
+			return ticketrail.WorkTx(ctx, client, inbox, name+".job", job, options...)
 		}
 	}}
 }
@@ -119,10 +120,11 @@ func pgxLayer(pool *pgxpool.Pool) layer {
 		}
 		ticketrail.StepPgx(p, name+".step", step)
 		ticketrail.UndoPgx(p, name+".undo", step)
+		job := func(ctx context.Context, id string, _ *ticketrail.Task, tx pgx.Tx) (any, error) {
+			return step(ctx, id, nil, tx)
+		}
 		return func(ctx context.Context) error {
-			return ticketrail.WorkPgx(ctx, client, inbox, name+".job", func(ctx context.Context, id string, _ *ticketrail.Task, tx pgx.Tx) (any, error) {
-				return step(ctx, id, nil, tx)
-			}, options...)
+			return ticketrail.WorkPgx(ctx, client, inbox, name+".job", job, options...)
 		}
 	}}
 }
