@@ -33,8 +33,9 @@ export function throughOutbox(client: Client, { postgres, calls, end }: Extract<
   return connected(postgres, async (db) => {
     await db.query("BEGIN");
     if (end === "closed") await db.query("COMMIT");
+    if (end === "raw_rollback") await db.query("ROLLBACK");
     for (const call of calls) await context.with(contextOf(call), write, undefined, client.outbox(db), call);
-    if (end !== "closed") await db.query(end);
+    if (end !== "closed") await db.query(end === "commit" ? "COMMIT" : "ROLLBACK");
   });
 }
 

@@ -71,7 +71,7 @@ async function obey(command: Command): Promise<object> {
       for (let n = 0; n < command.count; n++) void client.saga(command.definition).wait(command.id);
       return {};
     case "send_lossy": {
-      const values = [[NaN], new Set([1]), { lines: new Map() }, { data: new Uint8Array(1) }, [new Date(NaN)], [1n]];
+      const values = [[NaN], new Set([1]), { lines: new Map() }, { data: new Uint8Array(1) }, [new Date(NaN)]];
       const results = await Promise.allSettled(values.map((value) => client.queue(command.queue).send(value)));
       return { sent: values.filter((_, index) => results[index]?.status === "fulfilled").map((value) => inspect(value)) };
     }
@@ -139,7 +139,8 @@ async function participantOf(client: Client, command: Extract<Command, { do: "pa
     print({ event: "asked", forward_key: call.forwardKey });
     return answer === true;
   };
-  const options = { decode: checked, ask: answer === undefined ? undefined : ask };
+  const options = { decode: checked };
+  const undoOptions = { ...options, ask: answer === undefined ? undefined : ask };
   const outside = (input: Input, call: Call) => participate(client, input, call);
   const inTransaction = (input: Input, call: Call, db: PoolClient) =>
     participate(client, input, call, effectOf(db, call.idempotencyKey));
@@ -148,8 +149,8 @@ async function participantOf(client: Client, command: Extract<Command, { do: "pa
     else participant.step(queue, outside, options);
   }
   for (const queue of command.undos) {
-    if (command.in_transaction) participant.undoInTransaction(queue, inTransaction, options);
-    else participant.undo(queue, outside, options);
+    if (command.in_transaction) participant.undoInTransaction(queue, inTransaction, undoOptions);
+    else participant.undo(queue, outside, undoOptions);
   }
   return participant;
 }

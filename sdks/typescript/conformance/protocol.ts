@@ -79,7 +79,7 @@ export type Command = { traceparent?: string } & (
   | Change
   | ScheduleCommand
   | { do: "install"; postgres: Postgres }
-  | { do: "outbox"; postgres: Postgres; calls: Change[]; end: "commit" | "rollback" | "closed" }
+  | { do: "outbox"; postgres: Postgres; calls: Change[]; end: "commit" | "rollback" | "closed" | "raw_rollback" }
   | { do: "failure"; definition: string; id: string }
   | { do: "counts"; queue: string }
   | ({ do: "result"; timeout_ms: number } & OnMessage)

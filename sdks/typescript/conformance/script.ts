@@ -86,8 +86,11 @@ function end({ then = "return", output, commit, code = "", text = "", delay_ms: 
       return (function* () {
         yield text;
       })();
-    case "unencodable":
-      return { id: 1n };
+    case "unencodable": {
+      const cycle: unknown[] = [];
+      cycle.push(cycle);
+      return cycle;
+    }
     case "returned_error":
       return TaskError.permanent(code, text);
     case "wrapped":

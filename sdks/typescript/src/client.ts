@@ -1,4 +1,5 @@
-import type { Commit, Committed } from "./commit.js";
+import { checkCommit, type Commit, type Committed } from "./commit.js";
+import { CALL, CLIENT } from "./options.js";
 import { Outbox, type OutboxOptions } from "./outbox.js";
 import type { Database } from "./outbox/adapters.js";
 import { Queue } from "./queue.js";
@@ -21,6 +22,7 @@ export class Client {
     const settings = resolveSettings(options);
     this.namespace = settings.namespace;
     this.#core = new Core(settings, options);
+    this.#core.check("a client", options, CLIENT);
   }
 
   /** @internal It is no property, so that logging a client does not show its token. */
@@ -54,17 +56,20 @@ export class Client {
 
   /** The schedule with this name. */
   schedule(name: string): Schedule {
-    return new Schedule(this.#core.rpc, name);
+    return new Schedule(this.#core, name);
   }
 
   /** Lists all schedules of the namespace, by name. Each has at most one of its next runs. */
   async schedules(options: CallOptions = {}): Promise<ScheduleInfo[]> {
+    this.#core.check("schedules", options, CALL);
     return listSchedules(this.#core.rpc, options);
   }
 
   /** Makes several changes in one atomic step. If one is refused, nothing happens. */
   async commit(commit: Commit, options: CallOptions = {}): Promise<Committed> {
     const { rpc } = this.#core;
+    this.#core.check("commit", options, CALL);
+    checkCommit(this.#core.warnOnce, commit);
     const request = commitRequest(this.namespace, commit, rpc.codec);
     const reply = await this.#core.send("commit", "", countOf(request), (headers) => {
       addCommitHeaders(request, headers);

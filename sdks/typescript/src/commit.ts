@@ -1,3 +1,6 @@
+import { ConfigError } from "./errors.js";
+import { isThenable } from "./lazy.js";
+import { CANCEL, checkOptions, EVENT, MESSAGE, SIGNAL, START, type Warn } from "./options.js";
 import type { NewMessage, Sent } from "./queue.js";
 import type { CancelOptions, SignalOptions, Started, StartOptions } from "./saga.js";
 import type { EventOptions, Published } from "./topic.js";
@@ -47,6 +50,48 @@ export function partsOf(returned: unknown): { output: unknown; commit: Commit | 
     typeof returned === "object" && returned !== null && Object.getPrototypeOf(Object.getPrototypeOf(returned) ?? {}) !== null;
   const isCopy = isInstance && "commit" in returned && Object.keys(returned).sort().join() === "commit,output";
   return isCopy && typeof returned.commit === "object" ? (returned as WithCommit) : { output: returned, commit: undefined };
+}
+
+/** For each part of a commit: the fields that say where an entry goes, its other fields, and its options. */
+const PARTS: Record<keyof Commit, [address: string[], fields: string[], options: readonly string[]]> = {
+  enqueue: [["queue"], [], MESSAGE],
+  publish: [["topic"], ["body"], EVENT],
+  start: [["definition", "id"], ["input"], START],
+  signal: [["definition", "id", "step"], [], SIGNAL],
+  cancel: [["definition", "id"], [], CANCEL],
+};
+
+function hasTexts(value: unknown, names: string[]): boolean {
+  return names.every((name) => typeof (value as Record<string, unknown> | null | undefined)?.[name] === "string");
+}
+
+/** @internal Whether a value has a part of a commit, with a change in it. */
+export function hasChanges(value: unknown): boolean {
+  if (typeof value !== "object" || value === null) return false;
+  return Object.entries(PARTS).some(([part, [address]]) => {
+    const entries: unknown = Object.getOwnPropertyDescriptor(value, part)?.value;
+    return Array.isArray(entries) && entries.some((entry) => hasTexts(entry, address) && isChange(entry));
+  });
+}
+
+function isChange(value: unknown): boolean {
+  const isMessage = (hasTexts(value, ["queue"]) || hasTexts(value, ["topic"])) && "body" in (value as object);
+  return isMessage || hasTexts(value, ["definition", "id"]);
+}
+
+/** @internal Refuses a commit that has changes outside its parts, since they would be lost. It warns of other unknown names. */
+export function checkCommit(warn: Warn, commit: Commit): void {
+  if (isThenable(commit)) throw new ConfigError("expected a commit, but got a promise; await it first");
+  const parts = Object.keys(PARTS) as (keyof Commit)[];
+  const refuse = (found: string) => new ConfigError(`expected the changes of a commit in ${parts.join(", ")}, but ${found}`);
+  if (isChange(commit) && !hasChanges(commit)) throw refuse("got a single change");
+  for (const [name, value] of Object.entries(commit) as [string, unknown][]) {
+    if (!Object.hasOwn(PARTS, name) && [value].flat().some((one) => isChange(one) || hasChanges(one)))
+      throw refuse(`it has some in ${name}`);
+  }
+  checkOptions(warn, "a commit", commit, parts);
+  for (const part of parts)
+    for (const entry of commit[part] ?? []) checkOptions(warn, `a commit's ${part}`, entry, ...PARTS[part]);
 }
 
 /** Return this from a handler to make changes in one atomic step with the ack. */

@@ -28,7 +28,8 @@ export interface Hook {
   send?(outgoing: Outgoing, next: () => Promise<void>): void | Promise<void>;
   /**
    * Runs around a handler, outside the inbox's transaction. It settles the message as a handler does, by returning or throwing.
-   * If it returns nothing, the handler's output and commit stay. If it returns without calling `next`, the message is acked.
+   * If it returns nothing, the handler's output and commit stay. A value replaces the output, and only `withCommit(…)` the commit
+   * too. If it returns without calling `next`, the message is acked.
    */
   handle?(task: Task, next: () => Promise<void>): unknown;
 }
@@ -74,12 +75,12 @@ export function aroundSend<T>(
   return from(0);
 }
 
-/** @internal Runs a handler within the hooks. `resultOf` encodes what a hook returns. */
+/** @internal Runs a handler within the hooks. `resultOf` encodes what a hook returns, given the result of its `next`. */
 export function aroundHandler<R>(
   hooks: readonly Hook[],
   task: Task,
   handle: () => Promise<R>,
-  resultOf: (returned: unknown) => Promise<R>,
+  resultOf: (returned: unknown, inner: R | undefined) => Promise<R>,
 ): Promise<R> {
   const from = async (index: number): Promise<R> => {
     const hook = hooks[index];
@@ -106,7 +107,7 @@ export function aroundHandler<R>(
     }
     // A failure that comes after the hook has returned is none that it has chosen to hide.
     const result = hasFailed ? undefined : await inner;
-    return returned === undefined && result !== undefined ? result : resultOf(returned);
+    return returned === undefined && result !== undefined ? result : resultOf(returned, result);
   };
   return from(0);
 }

@@ -10,6 +10,7 @@ export type { MarkedHandler, MessageOptions, NewMessage, Queue, QueueCounts, Sen
 export type { CancelOptions, LookOptions, SignalOptions, StartOptions, WaitOptions } from "./saga.js";
 export type { Cancelled, Saga, SagaFailure, SagaInfo, SagaPhase, Started } from "./saga.js";
 export type { Call } from "./saga/call.js";
+export type { Isolation } from "./saga/isolation.js";
 export { MemoryInbox } from "./saga/memory.js";
 export { Participant } from "./saga/participant.js";
 export type { ParticipantOptions, StepHandler, TransactionHandler, UndoOptions } from "./saga/participant.js";

@@ -13,6 +13,8 @@ export { Handle, Step, Undo } from "./nestjs/decorators.js";
 export type { HandleOptions, StepOptions, TransactionOption, UndoStepOptions } from "./nestjs/decorators.js";
 
 const OPTIONS = Symbol("TicketrailOptions");
+/** Hides the module's own options from the client, which warns of those that it does not know. */
+const MODULE_OPTIONS = { inbox: undefined, workers: undefined, participant: undefined, onError: undefined };
 /** The most queues of one participant. */
 const QUEUES_MAX = 16;
 
@@ -62,7 +64,7 @@ function moduleOf({ imports = [], inject = [], useFactory }: TicketrailAsyncOpti
         provide: Client,
         inject: [OPTIONS],
         useFactory: (options: TicketrailOptions) =>
-          new Client({ ...options, logger: options.logger ?? new Logger("Ticketrail") }),
+          new Client({ ...options, ...MODULE_OPTIONS, logger: options.logger ?? new Logger("Ticketrail") }),
       },
       {
         provide: Workers,
@@ -118,9 +120,9 @@ class Workers {
     this.client.close();
   }
 
-  #worker({ queue: name, handler, options: own }: Found): (options: WorkerOptions) => Promise<void> {
+  #worker({ queue: name, handler, options: { transaction, ...own } }: Found): (options: WorkerOptions) => Promise<void> {
     const queue = this.client.queue(name);
-    if (!own.transaction) return (options) => queue.work(handler, { ...options, ...own });
+    if (!transaction) return (options) => queue.work(handler, { ...options, ...own });
     const { inbox } = this.options;
     if (inbox instanceof PostgresInbox) return (options) => queue.workInTransaction(inbox, handler, { ...options, ...own });
     throw new ConfigError(`expected a PostgresInbox as the module's inbox for the transaction of ${name}, but it has none`);
@@ -134,10 +136,16 @@ class Workers {
       if (!inbox)
         throw new ConfigError(`expected an inbox in the module's options for the steps of ${queues[0]}, but it has none`);
       const [participant, own] = [new Participant(this.client, inbox, settings), queues.splice(0, QUEUES_MAX)];
-      for (const { kind, queue, handler, ask, options } of steps.filter(({ queue }) => own.includes(queue))) {
-        const given = { decode: options.decode, ask: ask as UndoOptions<unknown>["ask"] };
-        if (kind === "step") participant[options.transaction ? "stepInTransaction" : "step"](queue, handler, given);
-        else participant[options.transaction ? "undoInTransaction" : "undo"](queue, handler, given);
+      for (const {
+        kind,
+        queue,
+        handler,
+        ask,
+        options: { transaction, ...options },
+      } of steps.filter(({ queue }) => own.includes(queue))) {
+        const given = { ...options, ask: ask as UndoOptions<unknown>["ask"] };
+        if (kind === "step") participant[transaction ? "stepInTransaction" : "step"](queue, handler, given);
+        else participant[transaction ? "undoInTransaction" : "undo"](queue, handler, given);
       }
       participants.push(participant);
     }

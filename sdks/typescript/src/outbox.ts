@@ -2,6 +2,7 @@ import { toBinary } from "@bufbuild/protobuf";
 
 import type { Commit } from "./commit.js";
 import { aroundSend, type Operation } from "./hook.js";
+import { CANCEL, EVENT, MESSAGE, OUTBOX, SIGNAL, START } from "./options.js";
 import { runnerOf, type Database } from "./outbox/adapters.js";
 import { inserterOf } from "./outbox/insert.js";
 import { BODY_MAX, checkLimits } from "./outbox/limits.js";
@@ -14,15 +15,6 @@ import { wholeInRange } from "./time.js";
 import type { EventOptions } from "./topic.js";
 import { CommitRequestSchema } from "./wire.js";
 import type { Core } from "./worker/core.js";
-
-// One statement, so it is atomic with or without a transaction. The locks make two programs take turns. The inbox comes first,
-// because its statement has the session notice the tables that another one has created meanwhile.
-const INSTALL = `DO $install$ BEGIN
-  PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'));
-  PERFORM pg_advisory_xact_lock(hashtext('ticketrail_inbox'));
-  EXECUTE $schema$${INBOX_SCHEMA}$schema$;
-  IF to_regclass('ticketrail_outbox') IS NULL THEN EXECUTE $schema$${SCHEMA}$schema$; END IF;
-END $install$`;
 
 /** The options of an outbox. */
 export interface OutboxOptions {
@@ -60,7 +52,7 @@ export interface OutboxSaga<Input = unknown> {
  * not open or the table is missing, and with the driver's own error if the database refuses the row.
  */
 export class Outbox {
-  /** The SQL that creates its tables, for your own migrations. */
+  /** The SQL that creates or upgrades its tables, for your own migrations. */
   static readonly schema: string = SCHEMA;
   readonly #core: Core;
   readonly #insert: ReturnType<typeof inserterOf>;
@@ -68,6 +60,7 @@ export class Outbox {
 
   /** @internal */
   constructor(core: Core, transaction: Database, options: OutboxOptions) {
+    core.check("the outbox", options, OUTBOX);
     this.#core = core;
     this.#insert = inserterOf(transaction);
     this.#bodyMax = wholeInRange("maxBodyBytes", options.maxBodyBytes, 1, 4 << 20) ?? BODY_MAX;
@@ -77,7 +70,9 @@ export class Outbox {
   queue<Body = unknown>(name: string): OutboxQueue<Body> {
     return {
       send: (body, options) =>
-        this.#write("send", "@queue", name, options?.group, { enqueue: [{ ...options, queue: name, body }] }),
+        this.#write("send", "@queue", name, options?.group, {
+          enqueue: [{ ...this.#checked("send", options, MESSAGE), queue: name, body }],
+        }),
     };
   }
 
@@ -85,7 +80,9 @@ export class Outbox {
   topic(name: string): OutboxTopic {
     return {
       publish: (body, options) =>
-        this.#write("publish", "@topic", name, options?.aggregateId, { publish: [{ ...options, topic: name, body }] }),
+        this.#write("publish", "@topic", name, options?.aggregateId, {
+          publish: [{ ...this.#checked("publish", options, EVENT), topic: name, body }],
+        }),
     };
   }
 
@@ -93,10 +90,17 @@ export class Outbox {
   saga<Input = unknown>(definition: string): OutboxSaga<Input> {
     const write = (operation: Operation, id: string, change: Commit) => this.#write(operation, "@saga", definition, id, change);
     return {
-      start: (id, input, options) => write("start", id, { start: [{ ...options, definition, id, input }] }),
-      signal: (id, step, options) => write("signal", id, { signal: [{ ...options, definition, id, step }] }),
-      cancel: (id, options) => write("cancel", id, { cancel: [{ ...options, definition, id }] }),
+      start: (id, input, options) =>
+        write("start", id, { start: [{ ...this.#checked("start", options, START), definition, id, input }] }),
+      signal: (id, step, options) =>
+        write("signal", id, { signal: [{ ...this.#checked("signal", options, SIGNAL), definition, id, step }] }),
+      cancel: (id, options) => write("cancel", id, { cancel: [{ ...this.#checked("cancel", options, CANCEL), definition, id }] }),
     };
+  }
+
+  #checked<T extends object>(operation: Operation, options: T | undefined, known: readonly string[]): T | undefined {
+    this.#core.check(`the outbox's ${operation}`, options, known);
+    return options;
   }
 
   /** Nothing is awaited before the insert, so the call keeps its place among the statements of its transaction. */
@@ -112,7 +116,9 @@ export class Outbox {
   }
 }
 
-/** Creates the tables of the outbox and of the inbox, unless they exist. It works in a transaction and outside one. */
+/** Creates the tables of the inbox and of the outbox, or what they lack. It works in a transaction and outside one. */
 export async function installSchema(database: Database): Promise<void> {
-  await runnerOf(database)(INSTALL, []);
+  const run = runnerOf(database);
+  // A statement for each, since a running handler may hold a lock on one table and wait for the other.
+  for (const schema of [INBOX_SCHEMA, SCHEMA]) await run(schema, []);
 }

@@ -2,9 +2,11 @@ import { decoderOf, type DecodeOptions } from "./body.js";
 import type { RefusedError } from "./errors.js";
 import { cancelMessage, rescheduleMessage, waitForResult } from "./message.js";
 import type { MessageRef, MessageResult, ResultOptions } from "./message.js";
+import { CALL, DECODE, MESSAGE, RESULT, WORKER } from "./options.js";
 import { addHeaders, callOptions, newMessage, orThrow, sentOf, unreadable } from "./requests.js";
-import { keepPruning, markedWork } from "./saga/markers.js";
+import { markedWork } from "./saga/markers.js";
 import type { PostgresInbox } from "./saga/postgres.js";
+import { whilePruning } from "./saga/pruning.js";
 import type { CallOptions } from "./settings.js";
 import { inRange, TIMER_MAX_MS } from "./time.js";
 import { AdminService, QueueService, type EnqueueResponse, type NewMessage as WireMessage } from "./wire.js";
@@ -17,6 +19,8 @@ import type { Handler, Task, WorkerOptions } from "./worker/task.js";
 export interface MessageOptions {
   /** The message becomes ready after this time. */
   delayMs?: number | undefined;
+  /** Or it becomes ready at this time, at most 366 days ahead. A past time means now. */
+  availableAt?: Date | undefined;
   /** The messages of a group are delivered one at a time, in order. */
   group?: string | undefined;
   /** While the queue remembers this id, another message with it is not added. */
@@ -90,6 +94,7 @@ export class Queue<Body = unknown> {
 
   /** Sends a message: bytes as they are, anything else as JSON. If the queue is full, it waits for room until its deadline. */
   async send(body: Body, options: MessageOptions & CallOptions = {}): Promise<Sent> {
+    this.#core.check("send", options, MESSAGE, CALL);
     const message = newMessage(body, options, this.#core.rpc.codec);
     const alone = (left: CallOptions) => this.#enqueue([message], ({ results }) => orThrow(sentOf(results[0])), left);
     return this.#core.send("send", this.name, 1, (headers) => {
@@ -103,6 +108,8 @@ export class Queue<Body = unknown> {
    * others, and does not reject the promise. To send all or none, use `client.commit`.
    */
   async sendMany(messages: readonly NewMessage<Body>[], options: CallOptions = {}): Promise<(Sent | RefusedError)[]> {
+    this.#core.check("sendMany", options, CALL);
+    for (const message of messages) this.#core.check("a message", message, MESSAGE);
     if (messages.length === 0) return [];
     const encoded = messages.map((message) => newMessage(message.body, message, this.#core.rpc.codec));
     return this.#core.send("send", this.name, encoded.length, (headers) => {
@@ -116,21 +123,25 @@ export class Queue<Body = unknown> {
    * `outcome_retention`. Refused with `MESSAGE_NOT_FOUND` if the message has ended otherwise, as by a cancel.
    */
   async result<T = unknown>(message: MessageRef, options: ResultOptions<T> = {}): Promise<MessageResult<T> | undefined> {
+    this.#core.check("result", options, RESULT);
     return waitForResult(this.#core.rpc, this.name, message, options);
   }
 
   /** Deletes a message, and says whether there was one. Refused with `TOO_LATE` if a worker has it. */
   async cancel(message: MessageRef, options: CallOptions = {}): Promise<boolean> {
+    this.#core.check("cancel", options, CALL);
     return cancelMessage(this.#core.rpc, this.name, message, options);
   }
 
   /** Makes a message ready `delayMs` from now. Refused with `TOO_LATE` if a worker has it, or with `MESSAGE_NOT_FOUND`. */
   async reschedule(message: MessageRef, delayMs: number, options: CallOptions = {}): Promise<void> {
+    this.#core.check("reschedule", options, CALL);
     return rescheduleMessage(this.#core.rpc, this.name, message, delayMs, options);
   }
 
   /** Counts its messages. */
   async counts(options: CallOptions = {}): Promise<QueueCounts> {
+    this.#core.check("counts", options, CALL);
     const { rpc } = this.#core;
     const request = () => ({ namespace: rpc.settings.namespace, queue: this.name });
     const stats = await rpc.call(
@@ -147,6 +158,7 @@ export class Queue<Body = unknown> {
    * unavailable cluster, but rejects if the server refuses it, as for a wrong token.
    */
   async work<T = Body>(handler: Handler<T>, options: WorkOptions<T> = {}): Promise<void> {
+    this.#core.check("a worker", options, WORKER, DECODE, ["timeoutMs"]);
     const timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS);
     return runWorker(
       this.#core,
@@ -166,11 +178,11 @@ export class Queue<Body = unknown> {
     handler: MarkedHandler<T, Db>,
     options: WorkOptions<T> = {},
   ): Promise<void> {
+    this.#core.check("a worker", options, WORKER, DECODE, ["timeoutMs"]);
     const timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS) ?? 60_000;
     const work = markedWork(inbox, handler, decoderOf(options.decode, this.#core.rpc.codec), timeoutMs);
-    const ended = new AbortController();
-    void keepPruning(inbox, ended.signal, (text) => this.#core.warn(text));
-    await runWorker(this.#core, [this.name], options, work).finally(() => ended.abort());
+    const run = () => runWorker(this.#core, [this.name], options, work);
+    await whilePruning(inbox.pruning("markers"), (text) => this.#core.warn(text), run);
   }
 
   #enqueue<T>(messages: WireMessage[], read: (reply: EnqueueResponse) => T, options: CallOptions): Promise<T> {

@@ -1,6 +1,6 @@
 // From the public API's values to the wire, and back.
 
-import { create } from "@bufbuild/protobuf";
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
 
 import { encode, encodeOutput, type Codec } from "./body.js";
 import type { Commit } from "./commit.js";
@@ -28,19 +28,45 @@ export function callOptions({ signal, timeoutMs }: CallOptions): Options {
 }
 
 export function newMessage(body: unknown, options: MessageOptions, codec: Codec | undefined): wire.NewMessage {
-  const delay = toDuration(inRange("delayMs", options.delayMs, 0, DELAY_MAX_MS));
   return create(wire.NewMessageSchema, {
     ...encode(body, options.contentType, codec),
     type: options.type,
-    tags: { ...options.tags },
-    headers: { ...options.headers },
-    available: delay && { case: "delay", value: delay },
+    tags: tagsOf(options),
+    headers: present(options.headers),
+    available: availableOf(options),
     group: distinct("group", options.group),
     priority: wholeInRange("priority", options.priority, 0, 9),
     dedupId: distinct("dedupId", options.dedupId),
     ttl: toDuration(inRange("ttlMs", options.ttlMs, 1, DELAY_MAX_MS)),
     retry: retryPolicy(options),
   });
+}
+
+function availableOf({ delayMs, availableAt }: MessageOptions): MessageInitShape<typeof wire.NewMessageSchema>["available"] {
+  const delay = toDuration(inRange("delayMs", delayMs, 0, DELAY_MAX_MS));
+  if (delay) return { case: "delay", value: delay };
+  const time = toTimestamp("availableAt", availableAt ?? undefined);
+  return time && { case: "availableAt", value: time };
+}
+
+/** Any other value would be sent as the text "undefined" or "null". */
+function isPresent(value: unknown): boolean {
+  return value !== undefined && value !== null;
+}
+
+function present(texts: Readonly<Record<string, string>> | undefined): Record<string, string> {
+  return texts ? Object.fromEntries(Object.entries(texts).filter(([, text]) => isPresent(text))) : {};
+}
+
+/** A tag may be a message's key, and all plain objects would be the same one. */
+function tagsOf(options: Pick<MessageOptions, "tags">): Record<string, string> {
+  const tags = present(options.tags);
+  for (const [name, value] of Object.entries(tags)) if (typeof value === "object") distinct(`the tag ${name}`, value);
+  return tags;
+}
+
+export function searchKeysOf({ searchKeys }: Pick<StartOptions, "searchKeys">): string[] {
+  return [...(searchKeys ?? [])].filter(isPresent);
 }
 
 function retryPolicy({ maxAttempts, backoffBaseMs, backoffCapMs }: MessageOptions): wire.RetryPolicy | undefined {
@@ -56,8 +82,8 @@ export function newEvent(body: unknown, options: EventOptions, codec: Codec | un
   return create(wire.NewEventSchema, {
     ...encode(body, options.contentType, codec),
     type: options.type,
-    tags: { ...options.tags },
-    headers: { ...options.headers },
+    tags: tagsOf(options),
+    headers: present(options.headers),
     eventId: distinct("id", options.id),
     aggregateId: distinct("aggregateId", options.aggregateId),
     version: BigInt(wholeInRange("version", options.version, 0, Number.MAX_SAFE_INTEGER) ?? 0),
@@ -70,9 +96,9 @@ export function startRequest(saga: Key, input: unknown, options: StartOptions, c
     saga,
     input: body,
     contentType,
-    searchKeys: [...(options.searchKeys ?? [])],
+    searchKeys: searchKeysOf(options),
     deadline: toTimestamp("deadline", options.deadline),
-    headers: { ...options.headers },
+    headers: present(options.headers),
     priority: wholeInRange("priority", options.priority, 0, 9),
   });
 }
@@ -114,7 +140,7 @@ export function commitRequest(namespace: string, commit: Commit, codec: Codec | 
 
 /** Adds the headers of hooks and the current span to a message, an event or a start. Its own headers stay. */
 export function addHeaders(part: { headers: Record<string, string> } | undefined, added: Readonly<Record<string, string>>): void {
-  if (part) part.headers = withSpan({ ...added, ...part.headers });
+  if (part) part.headers = withSpan({ ...present(added), ...part.headers });
 }
 
 /** The same for each part of a commit. */

@@ -2,13 +2,15 @@ import { create } from "@bufbuild/protobuf";
 
 import { encode, type Codec } from "./body.js";
 import { ConfigError } from "./errors.js";
+import { CALL, EVENT, MESSAGE, PAUSE, SCHEDULE } from "./options.js";
 import type { NewMessage } from "./queue.js";
-import { callOptions, newEvent, newMessage, unreadable } from "./requests.js";
+import { callOptions, newEvent, newMessage, searchKeysOf, unreadable } from "./requests.js";
 import type { Rpc } from "./rpc/rpc.js";
 import type { CallOptions } from "./settings.js";
 import { toDate, toTimestamp, wholeInRange } from "./time.js";
 import type { EventOptions } from "./topic.js";
 import * as wire from "./wire.js";
+import type { Core } from "./worker/core.js";
 
 const { method } = wire.ScheduleService;
 const OVERLAPS = new Map([
@@ -20,7 +22,7 @@ const OVERLAPS = new Map([
 
 /** What each run does: it sends a message, publishes an event or starts a saga. A body or an input has at most 64 KiB. */
 export type ScheduleTarget =
-  | ({ queue: string } & Omit<NewMessage, "delayMs" | "dedupId">)
+  | ({ queue: string } & Omit<NewMessage, "delayMs" | "dedupId" | "availableAt">)
   | ({ topic: string; body: unknown } & Omit<EventOptions, "id" | "version">)
   | { saga: string; input: unknown; contentType?: string | undefined; searchKeys?: readonly string[] | undefined };
 
@@ -80,47 +82,57 @@ export interface Triggered {
 export class Schedule {
   /** The schedule's name. */
   readonly name: string;
+  readonly #core: Core;
   readonly #rpc: Rpc;
   readonly #key: { namespace: string; schedule: string };
 
   /** @internal */
-  constructor(rpc: Rpc, name: string) {
-    this.#rpc = rpc;
+  constructor(core: Core, name: string) {
+    this.#core = core;
+    this.#rpc = core.rpc;
     this.name = name;
-    this.#key = { namespace: rpc.settings.namespace, schedule: name };
+    this.#key = { namespace: core.rpc.settings.namespace, schedule: name };
   }
 
   /** Creates the schedule, or replaces all its settings. A pause stays. */
   async put(settings: ScheduleSettings, options: CallOptions = {}): Promise<void> {
     const request = { ...this.#key, settings: settingsOf(settings, this.#rpc.codec) };
+    this.#core.check("put", options, CALL);
+    this.#core.check("a schedule", settings, SCHEDULE);
+    this.#core.check("a schedule's target", settings.target, namesOf(settings.target));
     await this.#rpc.write(method.putSchedule, request, () => undefined, callOptions(options));
   }
 
   /** Shows it, with up to five of its next runs. */
   async get(options: CallOptions = {}): Promise<ScheduleInfo> {
+    this.#core.check("get", options, CALL);
     const read = ({ schedule }: wire.GetScheduleResponse) => infoOf(schedule);
     return this.#rpc.call({ method: method.getSchedule, request: () => this.#key, read }, callOptions(options));
   }
 
   /** Pauses it. Runs that fall within the pause are skipped. */
   async pause(options: PauseOptions & CallOptions = {}): Promise<void> {
+    this.#core.check("pause", options, PAUSE, CALL);
     const pause = { reason: options.reason, until: toTimestamp("until", options.until) };
     await this.#rpc.write(method.pauseSchedule, { ...this.#key, pause }, () => undefined, callOptions(options));
   }
 
   /** Ends its pause. */
   async resume(options: CallOptions = {}): Promise<void> {
+    this.#core.check("resume", options, CALL);
     await this.#rpc.write(method.resumeSchedule, this.#key, () => undefined, callOptions(options));
   }
 
   /** Starts a run now, even during a pause. Refused with `RUN_UNFINISHED` if `overlap` forbids it. */
   async trigger(options: CallOptions = {}): Promise<Triggered> {
+    this.#core.check("trigger", options, CALL);
     const read = ({ saga, messageId, eventId }: wire.TriggerScheduleResponse) => ({ id: saga?.id ?? (eventId || messageId) });
     return this.#rpc.write(method.triggerSchedule, this.#key, read, callOptions(options));
   }
 
   /** Deletes it. Work that its runs have started goes on. */
   async delete(options: CallOptions = {}): Promise<void> {
+    this.#core.check("delete", options, CALL);
     await this.#rpc.write(method.deleteSchedule, this.#key, () => undefined, callOptions(options));
   }
 }
@@ -152,6 +164,11 @@ function settingsOf(settings: ScheduleSettings, codec: Codec | undefined): wire.
   });
 }
 
+function namesOf(target: ScheduleTarget): string[] {
+  if ("queue" in target) return ["queue", ...MESSAGE];
+  return "topic" in target ? ["topic", "body", ...EVENT] : ["saga", "input", "contentType", "searchKeys"];
+}
+
 function targetOf(target: ScheduleTarget, codec: Codec | undefined): wire.ScheduleSettings["target"] {
   const named = ["queue", "topic", "saga"].filter((kind) => kind in target);
   if (named.length !== 1)
@@ -165,7 +182,7 @@ function targetOf(target: ScheduleTarget, codec: Codec | undefined): wire.Schedu
     return { case: "publish", value: create(wire.PublishSchema, { topic: target.topic, event }) };
   }
   const { body: input, contentType } = encode(target.input, target.contentType, codec);
-  const saga = { definition: target.saga, input, contentType, searchKeys: [...(target.searchKeys ?? [])] };
+  const saga = { definition: target.saga, input, contentType, searchKeys: searchKeysOf(target) };
   return { case: "saga", value: create(wire.ScheduledSagaSchema, saga) };
 }
 

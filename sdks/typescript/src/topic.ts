@@ -1,3 +1,4 @@
+import { CALL, EVENT } from "./options.js";
 import { addHeaders, callOptions, newEvent, orThrow, publishedOf } from "./requests.js";
 import type { CallOptions } from "./settings.js";
 import { TopicService } from "./wire.js";
@@ -43,6 +44,7 @@ export class Topic {
 
   /** Publishes an event: bytes as they are, anything else as JSON. */
   async publish(body: unknown, options: EventOptions & CallOptions = {}): Promise<Published> {
+    this.#core.check("publish", options, EVENT, CALL);
     const { rpc } = this.#core;
     const event = newEvent(body, options, rpc.codec);
     const alone = (left: CallOptions) =>

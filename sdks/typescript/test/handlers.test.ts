@@ -37,13 +37,9 @@ test("a schema checks the body, and gives the handler its type", async () => {
   assert.equal((await runHandler(echo, { cents: 0 }, { decode: slow })).code, "DECODE");
 });
 
-test("integers above 2^53 are refused, unless a function decodes them", async () => {
-  const body = bytes("9007199254740993");
-  assert.equal((await runHandler(String, body)).code, "DECODE");
-  const decode = (digits: Uint8Array) => BigInt(Buffer.from(digits).toString());
-  assert.equal((await runHandler(String, body, { decode })).output, "9007199254740993");
-  const { verdict, code } = await runHandler(echo, body, { decode });
-  assert.deepEqual([verdict, code], ["permanent", "OUTPUT"]);
+test("a function decodes the bytes itself", async () => {
+  const decode = (digits: Uint8Array) => Buffer.from(digits).toString();
+  assert.equal((await runHandler(echo, bytes("0.12345678901234567890123"), { decode })).output, "0.12345678901234567890123");
 });
 
 test("whatever is thrown becomes a verdict within the server's limits", async () => {
@@ -113,7 +109,7 @@ test("a query that has not run is no output and no body", async () => {
 });
 
 test("an output that cannot be encoded says what to do", async () => {
-  const { code, text = "" } = await runHandler(() => [{ inserted: 1n }], {});
+  const { code, text = "" } = await runStep(() => [{ inserted: new Set([1]) }], {});
   assert.equal(code, "OUTPUT");
   assert.match(text, /return nothing .* or convert/);
 });

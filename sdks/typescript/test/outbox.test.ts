@@ -130,6 +130,7 @@ test("the outbox refuses what the server refuses", async () => {
     (to) => to.queue("q").send(1, { type: "é".repeat(129) }),
     (to) => to.queue("q").send(1, { group: "line\nbreak" }),
     (to) => to.queue("q").send(1, { dedupId: "\u0085" }),
+    (to) => to.queue("q").send(1, { availableAt: new Date(Date.now() + 400 * 86_400_000) }),
     (to) => to.saga("order").start("", {}),
     (to) => to.saga("order").start("o", {}, { searchKeys: [""] }),
     (to) => to.saga("order").start("o", {}, { searchKeys: ["x".repeat(257)] }),

@@ -6,6 +6,7 @@ import { Participant, PostgresInbox, type TransactionHandler } from "@ticketrail
 import { TestServer } from "@ticketrail/client/testing";
 import pg from "pg";
 
+import { beginUndo, orPruned } from "../src/saga/record.js";
 import { startPostgres } from "./database.js";
 import { during, QUIET, until } from "./support.js";
 
@@ -36,7 +37,7 @@ async function column(sql: string): Promise<unknown[]> {
 describe("an inbox in PostgreSQL", { concurrency: true }, () => {
   it("escapes a key only if the database's encoding lacks one of its characters", async () => {
     for (const id of ["é", "é🧀"]) assert.equal((await runSaga("keys", id, 60_000, () => undefined)).phase, "completed");
-    const keys = await column("SELECT key FROM ticketrail_inbox WHERE key LIKE '%|keys|%' ORDER BY length(key)");
+    const keys = await column("SELECT key FROM ticketrail_inbox WHERE key LIKE '%|keys|s|do|%' ORDER BY length(key)");
     assert.deepEqual(keys, ["default|keys|s|do|é", String.raw`\default|keys|s|do|\u{e9}\u{1f9c0}`]);
   });
 
@@ -81,13 +82,20 @@ describe("an inbox in PostgreSQL", { concurrency: true }, () => {
     await own.end();
     assert.deepEqual(await column("SELECT id FROM effects WHERE id = 'deaf'"), []);
   });
+});
 
-  it("forgets old records, and those that did not end much later", async () => {
-    await pool.query(`INSERT INTO ticketrail_inbox (key, state, changed_at) VALUES
-      ('old a', 'done', now() - interval '31 days'), ('old b', 'done', now() - interval '29 days'),
-      ('old c', 'begun', now() - interval '31 days'), ('old d', 'begun', now() - interval '401 days'),
-      ('|marker', 'done', now() - interval '31 days')`);
-    assert.equal(await inbox.forget(30 * 86_400_000), 2);
-    assert.deepEqual(await column("SELECT key FROM ticketrail_inbox WHERE key LIKE 'old %' ORDER BY key"), ["old b", "old c"]);
-  });
+it("an inbox forgets old steps, and those that did not end much later", async () => {
+  await pool.query(`INSERT INTO ticketrail_inbox (key, state, changed_at) VALUES
+    ('old a', 'done', now() - interval '31 days'), ('old b', 'done', now() - interval '29 days'),
+    ('old c', 'begun', now() - interval '31 days'), ('old d', 'begun', now() - interval '401 days'),
+    ('old |d|s|saga|1', 'done', now() - interval '31 days'), ('old |d|s|undo@7|1', 'done', now() - interval '31 days'),
+    ('|marker', 'done', now() - interval '31 days')`);
+  assert.equal(await inbox.forget(30 * 86_400_000), 2);
+  assert.deepEqual(await column("SELECT key FROM ticketrail_inbox WHERE key LIKE 'old %' ORDER BY key"), ["old b", "old c"]);
+});
+
+it("an undo without a record is in doubt only if that may have been pruned", () => {
+  const undo = (startedAt: number | undefined, now: number) => beginUndo(1)(orPruned(undefined, startedAt, now), now)[1].is;
+  const days400 = 400 * 86_400_000;
+  assert.deepEqual([undo(0, days400 + 1), undo(0, days400), undo(undefined, days400 + 1)], ["inDoubt", "nothing", "nothing"]);
 });

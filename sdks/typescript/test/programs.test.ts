@@ -27,12 +27,6 @@ test("an output that JSON would change is left out, but fails a step", async () 
   assert.equal((await runStep(() => new Set([1]), {})).code, "OUTPUT");
 });
 
-test("a number is refused only if it would lose digits", async () => {
-  const codeFor = async (json: string) => (await runHandler(() => undefined, Buffer.from(json))).code;
-  assert.equal(await codeFor('[0.10000000000000001, 9007199254740991, "9007199254740993"]'), undefined);
-  for (const json of ["[9007199254740993]", '{"a": 1.000000000000000001}']) assert.equal(await codeFor(json), "DECODE");
-});
-
 test("a transaction on the inbox's connection becomes a savepoint", async () => {
   const sent: string[] = [];
   const query = (sql: string) => Promise.resolve({ rows: [], rowCount: sent.push(sql) });

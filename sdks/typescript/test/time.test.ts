@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { describe, it, type TestContext } from "node:test";
 
 import type * as sdk from "@ticketrail/client";
-import { progressOf, TaskError, type Task } from "@ticketrail/client";
+import { MemoryInbox, Participant, progressOf, TaskError, type Task } from "@ticketrail/client";
 import { TestServer } from "@ticketrail/client/testing";
 
 import { during, QUIET, until } from "./support.js";
@@ -22,6 +22,28 @@ async function started(t: TestContext): Promise<TestServer> {
 }
 
 describe("a test server", { concurrency: true }, () => {
+  it("skips the rests after holds, and the wait of an undo in doubt", async (t) => {
+    const server = await started(t);
+    await server.apply("sagas: { order: { deadline: 15m, steps: [{ name: pay, queue: charge, undo: refund }] } }");
+    const client = server.client(QUIET);
+    const undos: boolean[] = [];
+    let holds = 0;
+    const down = () => Promise.reject(TaskError.unavailable("the gateway is down"));
+    const participant = new Participant(client, new MemoryInbox())
+      .step("charge", down)
+      .undo("refund", (_, call) => void undos.push(call.inDoubt));
+    const mail = () => (++holds <= 10 ? down() : undefined);
+    await Promise.all([client.saga("order").start("1", {}), client.queue("mail").send({})]);
+    const work = (signal: AbortSignal) =>
+      Promise.all([participant.run({ signal, concurrency: 1 }), client.queue("mail").work(mail, { signal, concurrency: 1 })]);
+    await during(
+      async (signal) => void (await work(signal)),
+      // Not before `during` has started the workers.
+      () => Promise.resolve().then(() => server.advance(3_600_000, { patienceMs: 60_000 })),
+    );
+    assert.deepEqual([undos, holds, (await client.saga("order").get("1")).phase], [[true], 11, "compensated"]);
+  });
+
   it("skips the backoffs of twenty retries", async (t) => {
     const server = await started(t);
     await server.apply("[queues.flaky]\noutcome_retention = '7d'\nfailure_window = '7d'\n");

@@ -64,7 +64,7 @@ describe("with a real server", { concurrency: true }, () => {
 
   it("what cannot be sent fails at once", async () => {
     const queue = client.queue("unsent");
-    await assert.rejects(queue.send(1n), { name: "ConfigError" });
+    await assert.rejects(queue.send(Symbol()), { name: "ConfigError" });
     await assert.rejects(queue.send(1, { priority: 1.5 }), { name: "ConfigError" });
     // The encoder turns other values into strings, but fails on this one.
     const wrong = { type: Object.create(null) as string };

@@ -1,8 +1,20 @@
 import { create } from "@bufbuild/protobuf";
 
 import { toMs } from "../time.js";
-import { MessageSchema, type Delivery } from "../wire.js";
+import { MessageSchema, type Delivery, type Message } from "../wire.js";
 import type { Delivered } from "../worker/protocol.js";
+
+/** The relay names a row in this header: its UUID, a space, and its queue or topic. */
+const ROW_HEADER = "ticketrail-row";
+
+/** Removes that header, so that no handler passes it on. Returns the UUID, if the row has sent this very message. */
+function takeRow({ headers, queue, event }: Message): string | undefined {
+  const header = headers[ROW_HEADER];
+  if (header === undefined) return undefined;
+  delete headers[ROW_HEADER];
+  const [, uuid, destination] = /^([^ ]*) (.*)$/s.exec(header) ?? [];
+  return destination === (event?.topic ?? queue) && !event?.replayed ? uuid : undefined;
+}
 
 /** What a handler gets to see of a delivery. */
 export function deliveredOf(delivery: Delivery, serial: number): Delivered {
@@ -14,6 +26,8 @@ export function deliveredOf(delivery: Delivery, serial: number): Delivered {
     enqueuedAtMs: toMs(message.enqueuedAt) ?? 0,
     firstEnqueuedAtMs: Math.floor(toMs(delivery.firstEnqueuedAt ?? message.enqueuedAt) ?? 0),
     progress: delivery.progress,
+    outboxRow: takeRow(message),
+    sagaTimes: saga && { startedAt: toMs(saga.startedAt), repeatsSince: toMs(saga.repeatsSince), skipped: toMs(saga.skipped) },
     task: {
       id,
       queue,

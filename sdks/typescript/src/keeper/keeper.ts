@@ -40,7 +40,8 @@ interface Held extends Lease {
   readonly origin: Origin;
   /** The queue's limits count leases, so the slot stays taken until the settlement. */
   readonly isLimited: boolean;
-  readonly hasDependency: boolean;
+  /** Whether its slot rests after a hold. A test server that skips time would not wait for that. */
+  readonly rests: boolean;
   hasReturned: boolean;
   hasSlot: boolean;
   state: "open" | "settling" | "settled";
@@ -56,6 +57,9 @@ export class Keeper {
   readonly #settler: Settler;
   readonly #held = new Map<number, Held>();
   readonly #waiters = new Set<() => void>();
+  /** The timers of the slots that rest. */
+  readonly #rests = new Set<NodeJS.Timeout>();
+  #isSkipping = false;
   #serial = 0;
   #free: number;
   #running = 0;
@@ -155,7 +159,7 @@ export class Keeper {
     const batch = [];
     for (const delivery of deliveries) {
       const delivered = deliveredOf(delivery, ++this.#serial);
-      const { serial, hasDependency, task } = delivered;
+      const { serial, hasDependency, sagaTimes, task } = delivered;
       const held: Held = {
         serial,
         name: `${task.id} on ${task.queue}`,
@@ -163,7 +167,7 @@ export class Keeper {
         // A copy, so that the lease does not keep the whole reply in memory.
         token: delivery.leaseToken.slice(),
         isLimited: delivery.limited,
-        hasDependency,
+        rests: !hasDependency && !sagaTimes?.skipped,
         hasReturned: false,
         hasSlot: true,
         state: "open",
@@ -221,6 +225,10 @@ export class Keeper {
 
   #onMessage(message: ToKeeper): void {
     if (message.type === "stop") return this.#stop();
+    if (message.type === "skipping") {
+      this.#isSkipping = message.isSkipping;
+      return this.#rests.forEach((timer) => this.#endRest(timer));
+    }
     if (message.type === "pong") {
       this.#isLoopBlocked = false;
       return this.#wake();
@@ -250,15 +258,20 @@ export class Keeper {
       clearTimeout(this.#hungTimer);
       this.#hungTimer = undefined;
     }
-    if (verdict.kind === "unavailable" && !held.hasDependency) {
+    if (verdict.kind === "unavailable" && held.rests && !this.#isSkipping) {
       this.#free--;
-      setTimeout(() => {
-        this.#free++;
-        this.#wake();
-      }, REST_MS);
+      const timer: NodeJS.Timeout = setTimeout(() => this.#endRest(timer), REST_MS);
+      this.#rests.add(timer);
     }
     this.#settle(held, verdict);
     this.#releaseIfDone(held);
+  }
+
+  #endRest(timer: NodeJS.Timeout): void {
+    clearTimeout(timer);
+    this.#rests.delete(timer);
+    this.#free++;
+    this.#wake();
   }
 
   /** Only the first verdict counts. The lease is kept until it is answered. */

@@ -81,8 +81,7 @@ function queryableOf(database: Database): Queryable {
     const queryId = { queryId: "ticketrail" };
     return { query: (sql, parameters) => db.executeQuery({ sql, parameters, query: node(sql), queryId } as never) };
   }
-  // Our statements use each parameter once, and in order.
-  if (typeof db.raw === "function") return { query: (text, values) => db.raw(text.replace(/\$\d/g, "?"), values as never) };
+  if (typeof db.raw === "function") return { query: (text, values) => db.raw(text, values as never) };
   throw new ConfigError(
     "expected a transaction of pg, TypeORM, Drizzle, Kysely, Knex or Prisma, or an object with query(text, values)",
   );

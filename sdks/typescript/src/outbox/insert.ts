@@ -15,7 +15,6 @@ export interface Row {
 }
 
 const INTO = "INSERT INTO ticketrail_outbox (queue, aggregate, type, body_bytes, created_at)";
-const PLAIN = `${INTO} VALUES ($1::text, nullif($2::text, ''), $3::text, decode($4::text, 'base64'), clock_timestamp())`;
 
 // A transaction that has an id, or that began before this statement, is a transaction block. The times tell that only in the simple
 // protocol: in the extended one, they differ outside a block too. Only there is a statement its own entry in pg_cursors.
@@ -32,14 +31,21 @@ const NO_SUCH_TABLE = "42P01";
 /** The function that writes a row in this transaction, and none outside one. */
 export function inserterOf(transaction: Database): (row: Row) => Promise<void> {
   const run = runnerOf(transaction);
-  const needsGuard = !isTransaction(transaction);
+  const refusesLateStatements = isTransaction(transaction);
   return async (row) => {
     const body = Buffer.from(row.body).toString("base64");
-    const running = needsGuard ? run(guarded(row, body), []) : run(PLAIN, [row.queue, row.aggregate, row.type, body]);
-    const [block] = await running.catch((error: unknown) => {
-      throw explained(error, body);
-    });
-    if (needsGuard) requireOpen((block as { state?: unknown } | undefined)?.state);
+    const stateAfter = async (sql: string) => {
+      const [block] = await run(sql, []).catch((error: unknown) => {
+        throw explained(error, body);
+      });
+      return (block as { state?: unknown } | undefined)?.state;
+    };
+    const insert = guarded(row, body);
+    const state = await stateAfter(insert);
+    if (state !== "unknown" || !refusesLateStatements) return requireOpen(state);
+    // Prisma's own engine uses the extended protocol. Only a transaction block keeps this id until the next statement.
+    await stateAfter("SELECT pg_current_xact_id()::text");
+    requireOpen((await stateAfter(insert)) === "open" ? "open" : "none");
   };
 }
 

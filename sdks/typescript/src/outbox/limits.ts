@@ -20,6 +20,7 @@ export function checkLimits({ enqueue, publish, saga }: wire.CommitRequest, body
   for (const { queue, message } of enqueue) {
     checkName("queue", queue);
     if (message) checkContent(message, bodyMax, { group: message.group, dedup_id: message.dedupId });
+    if (message?.available.case === "availableAt") checkAhead("available_at", toDate(message.available.value), -Infinity);
   }
   for (const { topic, event } of publish) {
     checkName("topic", topic);
@@ -52,10 +53,13 @@ function checkStart({ input, contentType, searchKeys, headers, deadline }: wire.
   if (searchKeys.length > SEARCH_KEYS_MAX) refuse("search_keys", `at most ${SEARCH_KEYS_MAX}, but got ${searchKeys.length}`);
   for (const key of searchKeys) checkId("search_keys", key, FIELD_MAX);
   checkHeaders(headers);
-  if (!deadline) return;
-  const aheadMs = toDate(deadline).getTime() - Date.now();
-  if (aheadMs > 0 && aheadMs <= DELAY_MAX_MS) return;
-  refuse("deadline", `a time within the next 366 days, but got ${toDate(deadline).toISOString()}`);
+  if (deadline) checkAhead("deadline", toDate(deadline), 1);
+}
+
+function checkAhead(field: string, time: Date, leastMs: number): void {
+  const aheadMs = time.getTime() - Date.now();
+  if (aheadMs < leastMs || aheadMs > DELAY_MAX_MS)
+    refuse(field, `a time within the next 366 days, but got ${time.toISOString()}`);
 }
 
 function checkSignal({ step, outcome }: wire.CompleteStepRequest): void {

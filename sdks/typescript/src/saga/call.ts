@@ -39,15 +39,21 @@ export interface Attempt {
   epoch: number;
   inDoubt?: boolean | undefined;
   ownOutput?: Uint8Array | undefined;
+  /** The start in the keys of a saga whose id an earlier one has had. */
+  origin?: number | undefined;
 }
 
-/** @internal Both directions must agree on the forward key, so neither is taken from the message. */
-export function keyOf({ namespace, definition, step, id }: Omit<SagaStep, "idempotencyKey">, undo: boolean): string {
-  return `${namespace}|${definition}|${step}|${undo ? "undo" : "do"}|${id}`;
+/** @internal The key of a step, its undo or its owner. Both directions must agree on them, so none is taken from the message. */
+export function keyOf(
+  { namespace, definition, step, id }: Omit<SagaStep, "idempotencyKey">,
+  kind: "do" | "undo" | "saga",
+  origin?: number,
+): string {
+  return `${namespace}|${definition}|${step}|${kind}${origin === undefined ? "" : `@${origin}`}|${id}`;
 }
 
 /** @internal */
-export function callOf(task: Task, saga: SagaStep, { epoch, inDoubt = false, ownOutput }: Attempt, codec?: Codec): Call {
+export function callOf(task: Task, saga: SagaStep, { epoch, inDoubt = false, ownOutput, origin }: Attempt, codec?: Codec): Call {
   const { namespace, definition, id, step, undo, outputs } = saga;
   const index = /\[(\d+)\]$/.exec(step)?.[1];
   const decode = <T>(of: string, output: Uint8Array | undefined, format?: Format<T>) => {
@@ -63,8 +69,8 @@ export function callOf(task: Task, saga: SagaStep, { epoch, inDoubt = false, own
     step,
     itemIndex: index === undefined ? undefined : Number(index),
     undo,
-    idempotencyKey: keyOf(saga, undo),
-    forwardKey: keyOf(saga, false),
+    idempotencyKey: keyOf(saga, undo ? "undo" : "do", origin),
+    forwardKey: keyOf(saga, "do", origin),
     inDoubt,
     epoch,
     task,

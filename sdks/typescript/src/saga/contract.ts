@@ -8,9 +8,10 @@ import { CommitRequestSchema, SettlementSchema } from "../wire.js";
 import type { Job, Result } from "../worker/job.js";
 import { TaskError, type SagaStep } from "../worker/task.js";
 import { afterWork, OUTPUT_MAX } from "../worker/verdict.js";
-import { callOf, keyOf, type Call } from "./call.js";
+import { callOf, keyOf, type Attempt, type Call } from "./call.js";
+import { changeOwn } from "./owner.js";
 import * as record from "./record.js";
-import type { Store } from "./record.js";
+import type { Store, Transition } from "./record.js";
 
 /** The most that an inbox keeps of an output and its commit. */
 const RESULT_MAX = 1 << 20;
@@ -19,26 +20,36 @@ const LEAST_MS = 100;
 /** Made once, because a stack trace for each step is costly. */
 const LATE = TaskError.retry("TIMEOUT", "expected the handler to end within the participant's timeout, but it did not");
 
-export const NOTHING: Result = { output: new Uint8Array() };
+const NOTHING: Result = { output: new Uint8Array() };
+
+/** How a handler in the inbox's transaction is limited. */
+export interface Limit {
+  /** The time that earlier runs of the transaction have left. */
+  leftMs: number;
+  onLate: () => void;
+}
 
 /** One delivery of a step or an undo, under the contract. */
 export class Contract {
-  readonly #key: string;
+  /** The start in its keys, once the inbox has said that they are not plain. */
+  #origin: number | undefined;
 
   constructor(
     private readonly job: Job,
     private readonly saga: SagaStep,
     private readonly timeoutMs: number,
-  ) {
-    this.#key = keyOf(saga, false);
+  ) {}
+
+  get #key(): string {
+    return keyOf(this.saga, "do", this.#origin);
   }
 
   /** Carries out the step: at most one call takes effect, and none after the undo. */
-  async step(store: Store, handle: (call: Call) => Promise<Result>, onLate?: () => void): Promise<Result> {
+  async step(store: Store, handle: (call: Call) => Promise<Result>, limit?: Limit): Promise<Result> {
     const { task, host } = this.job;
     // The timeout counts from before the record: an undo takes the call for over when this time has passed since.
-    const deadline = now() + this.timeoutMs;
-    const begun = await store.change(this.#key, record.begin(task.receiveCount));
+    const deadline = now() + (limit?.leftMs ?? this.timeoutMs);
+    const begun = await this.#changeOwn(store, record.begin(task.receiveCount));
     if (begun.is === "before") return decodeResult(begun.result);
     if (begun.is === "undone") {
       throw TaskError.permanent(
@@ -51,7 +62,7 @@ export class Contract {
     await Promise.resolve();
     let result;
     try {
-      result = await this.job.limited(deadline, LATE, () => handle(callOf(task, this.saga, begun, host.codec)), onLate);
+      result = await this.job.limited(deadline, LATE, () => handle(this.#callOf(begun)), limit?.onLate);
     } catch (error) {
       if (error instanceof TaskError && (error.kind === "permanent" || error.kind === "noEffect")) {
         // Without this record, an undo takes the call for one that did not end. That is safe.
@@ -70,13 +81,13 @@ export class Contract {
 
   /** Bars all further calls, and finds out whether there is something to undo. It throws if that cannot be known yet. */
   async beginUndo(store: Store, ask: ((call: Call) => boolean | Promise<boolean>) | undefined): Promise<Call | undefined> {
-    const { task, host } = this.job;
-    const toUndo = await store.change(this.#key, record.beginUndo(task.receiveCount));
+    const { startedAt, skipped = 0 } = this.job.sagaTimes;
+    const begin = record.beginUndo(this.job.task.receiveCount);
+    const toUndo = await this.#changeOwn(store, (found, time) => begin(record.orPruned(found, startedAt, time), time + skipped));
     if (toUndo.is === "nothing") return undefined;
     const { epoch } = toUndo;
-    if (toUndo.is === "call")
-      return callOf(task, this.saga, { epoch, ownOutput: decodeResult(toUndo.result).output }, host.codec);
-    const call = callOf(task, this.saga, { epoch, inDoubt: true }, host.codec);
+    if (toUndo.is === "call") return this.#callOf({ epoch, ownOutput: decodeResult(toUndo.result).output });
+    const call = this.#callOf({ epoch, inDoubt: true });
     // No call has begun for as long as calls have been refused, and each call ends within the timeout.
     const leftMs = Math.ceil(this.timeoutMs - toUndo.refusedForMs);
     if (ask) {
@@ -90,7 +101,7 @@ export class Contract {
       const text = `expected the call to have ended, but it may still take effect for ${leftMs} ms`;
       throw TaskError.retry("CALL_OPEN", text, { delayMs: Math.max(leftMs, LEAST_MS) });
     }
-    return ask ? store.change(this.#key, record.endUndo) : call;
+    return ask ? undefined : call;
   }
 
   /** Whether there is still something to undo. In a transaction, this locks the record. */
@@ -98,11 +109,30 @@ export class Contract {
     return store.change(this.#key, record.isUndoing);
   }
 
-  /** Runs the handler of the undo, and records that there is nothing more to undo. */
-  async undo(store: Store, handle: () => Promise<Result>, onLate?: () => void): Promise<Result> {
-    const result = await this.job.limited(now() + this.timeoutMs, LATE, handle, onLate);
+  /** Runs the handler of the undo, and ends the undo with its result. */
+  async undo(store: Store, handle: () => Promise<Result>, limit?: Limit): Promise<Result> {
+    const deadline = now() + (limit?.leftMs ?? this.timeoutMs);
+    return this.endUndo(store, await this.job.limited(deadline, LATE, handle, limit?.onLate));
+  }
+
+  /** Stores the undo's result unless an earlier attempt has, and then that there is nothing more to undo. Gives the stored one. */
+  async endUndo(store: Store, result = NOTHING): Promise<Result> {
+    const first = await store.change(keyOf(this.saga, "undo", this.#origin), record.succeed(encodeResult(result)));
     await store.change(this.#key, record.endUndo);
-    return result;
+    return decodeResult(first ?? new Uint8Array());
+  }
+
+  /** Finds this saga's keys, and changes the record of its step. */
+  async #changeOwn<T>(store: Store, transition: Transition<T>): Promise<T> {
+    const { told, origin } = await changeOwn(store, this.saga, this.job.sagaTimes, transition);
+    this.#origin = origin;
+    // A handler may take its key from the task as well.
+    Object.assign(this.saga, { idempotencyKey: keyOf(this.saga, this.saga.undo ? "undo" : "do", origin) });
+    return told;
+  }
+
+  #callOf({ epoch, inDoubt, ownOutput }: Attempt): Call {
+    return callOf(this.job.task, this.saga, { epoch, inDoubt, ownOutput, origin: this.#origin }, this.job.host.codec);
   }
 }
 

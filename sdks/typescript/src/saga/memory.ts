@@ -1,5 +1,5 @@
 import { DAY_MS } from "../time.js";
-import type { StepRecord, Transition } from "./record.js";
+import { LONGEST_KEPT_MS, type StepRecord, type Transition } from "./record.js";
 
 /** An inbox for tests. It forgets everything when the process ends, and then skips the undo of an earlier step. */
 export class MemoryInbox {
@@ -17,10 +17,6 @@ export class MemoryInbox {
 
   #sweep(now: number): void {
     this.#sweptAt = now;
-    for (const [key, { state, changedAt }] of this.#records) {
-      // The undo of a call that did not end may come for as long as a saga can last.
-      const days = state.name === "begun" || state.name === "undoing" ? 400 : 30;
-      if (now - changedAt > days * DAY_MS) this.#records.delete(key);
-    }
+    for (const [key, { changedAt }] of this.#records) if (now - changedAt > LONGEST_KEPT_MS) this.#records.delete(key);
   }
 }

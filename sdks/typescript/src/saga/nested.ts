@@ -5,11 +5,15 @@ import { types } from "node:util";
 import { textOf } from "../errors.js";
 import { codeOf } from "../worker/causes.js";
 import { TaskError } from "../worker/task.js";
+import { isolationOf, isStronger, type Isolation } from "./isolation.js";
 import type { PostgresConnection } from "./postgres.js";
 
 const CONTROL = /^\s*(begin|start|commit|end|rollback|abort)\b(?:\s+(?:work|transaction))?\s*([^;]*?)\s*;?\s*$/i;
-/** The modes that the inbox's transaction has anyway. */
-const SAME_MODES = /^(?:(?:isolation\s+level\s+read\s+committed|read\s+write)[\s,]*)*$/i;
+const SET_TRANSACTION = /^\s*set\s+transaction\s+([^;]*?)\s*;?\s*$/i;
+const LEVEL = /isolation\s+level\s+(serializable|repeatable\s+read|read\s+(?:un)?committed)/i;
+const READ_ONLY = /read\s+only/i;
+/** The modes that a transaction has anyway. */
+const USUAL_MODES = /read\s+write|not\s+deferrable|[\s,]/gi;
 const RELEASE = "RELEASE ticketrail_nested";
 const IN_FAILED_TRANSACTION = "25P02";
 
@@ -17,6 +21,12 @@ const IN_FAILED_TRANSACTION = "25P02";
 export interface Loan {
   /** How many transactions are open on it. */
   depth: number;
+  /** Whether the ORM is still beginning the handler's transaction. Until then, it may ask for any isolation level. */
+  isBeginning: boolean;
+  /** The level that it has asked for. */
+  wanted?: Isolation | undefined;
+  /** Whether a transaction on it was read-only. */
+  wasReadOnly: boolean;
   /** Whether an outermost one was rolled back. */
   wasRolledBack: boolean;
   /** The error of the last statement that failed, as `pg` gave it, before an ORM has changed it. */
@@ -38,17 +48,45 @@ export function wentOnError(cause: unknown): TaskError {
   return TaskError.retry("ROLLED_BACK", cause === undefined ? text : `${text}: ${textOf(cause)}`, { cause });
 }
 
-/** The connection for one handler, the function that ends its use, and what happens on it. */
-export function lend<Db extends PostgresConnection>(db: Db): [Db, () => void, Readonly<Loan>] {
-  const loan: Loan = { depth: 0, wasRolledBack: false };
+/** The statements that give a savepoint the modes of a transaction. It throws for those that a savepoint cannot have. */
+function setModes(modes: string, loan: Loan, isolation: Isolation): string[] {
+  const named = LEVEL.exec(modes)?.[1];
+  const level = named === undefined ? undefined : isolationOf(named);
+  if (modes.replace(LEVEL, "").replace(READ_ONLY, "").replace(USUAL_MODES, "") !== "") {
+    throw new Error(`expected only an isolation level and READ ONLY in the transaction of the inbox, but got ${modes}`);
+  }
+  if (loan.isBeginning) loan.wanted = level ?? loan.wanted;
+  else if (isStronger(level, isolation)) {
+    throw new Error(
+      `expected a plain BEGIN, or at most the isolation level ${isolation} that the inbox's transaction has, but got ${level}; ` +
+        "ask for it in the inbox's option isolation, or in withOrm",
+    );
+  }
+  if (!READ_ONLY.test(modes)) return [];
+  loan.wasReadOnly = true;
+  // This ends with the savepoint.
+  return ["SET TRANSACTION READ ONLY"];
+}
+
+/** The connection for one handler, the function that ends its use, and what happens on it. `isolation` is its transaction's. */
+export function lend<Db extends PostgresConnection>(db: Db, isolation: Isolation = "read committed"): [Db, () => void, Loan] {
+  const loan: Loan = { depth: 0, isBeginning: false, wasReadOnly: false, wasRolledBack: false };
   let isOver = false;
   const translate = (sql: string): string => {
-    const [, given = "", rest = ""] = (sql.length < 200 && CONTROL.exec(sql)) || [];
+    if (sql.length >= 200) return sql;
+    const modes = SET_TRANSACTION.exec(sql)?.[1];
+    if (modes !== undefined) {
+      if (loan.depth === 0 && READ_ONLY.test(modes)) {
+        throw new Error("expected a transaction in which the inbox can write its record, but got READ ONLY; use BEGIN READ ONLY");
+      }
+      return setModes(modes, loan, isolation)[0] ?? "SELECT";
+    }
+    const [, given = "", rest = ""] = CONTROL.exec(sql) ?? [];
     const verb = given.toLowerCase();
     if (verb === "begin" || verb === "start") {
-      if (!SAME_MODES.test(rest)) throw new Error(`expected a plain BEGIN in the transaction of the inbox, but got ${sql}`);
+      const statements = ["SAVEPOINT ticketrail_nested", ...setModes(rest, loan, isolation)];
       loan.depth++;
-      return "SAVEPOINT ticketrail_nested";
+      return statements.join("; ");
     }
     if (verb === "" || rest !== "") return sql;
     if (loan.depth === 0) throw new Error(`expected a handler that leaves the transaction of the inbox open, but it sent ${sql}`);

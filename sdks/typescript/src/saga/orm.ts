@@ -6,11 +6,20 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 
 import { TaskError } from "../worker/task.js";
+import { isStronger, OtherIsolation, type Isolation } from "./isolation.js";
 import { followsFailure, wentOnError, type Loan } from "./nested.js";
 import type { OrmTransaction, PostgresConnection, PostgresPool } from "./postgres.js";
 
+/** The inbox's transaction, as a handler borrows it. */
+interface Lent {
+  connection: PostgresConnection;
+  loan: Loan;
+  /** The level that it was begun with; none for the database's default. */
+  isolation: Isolation | undefined;
+}
+
 /** Calls a handler with what it gets for the lent connection. */
-export type Session<Db> = <T>(connection: PostgresConnection, loan: Readonly<Loan>, handle: (db: Db) => Promise<T>) => Promise<T>;
+export type Session<Db> = <T>(lent: Lent, handle: (db: Db) => Promise<T>) => Promise<T>;
 
 type Connected = (error: undefined, connection: PostgresConnection, release: () => void) => void;
 
@@ -18,27 +27,33 @@ type Connected = (error: undefined, connection: PostgresConnection, release: () 
 const offers = new AsyncLocalStorage<{ pool: object; connection: PostgresConnection | undefined }>();
 const wrapped = new WeakSet<object>();
 
-export function plainSession<Db, T>(
-  connection: PostgresConnection,
-  _: Readonly<Loan>,
-  handle: (db: Db) => Promise<T>,
-): Promise<T> {
+export function plainSession<Db, T>({ connection }: Lent, handle: (db: Db) => Promise<T>): Promise<T> {
   return handle(connection as Db);
 }
 
-export function ormSession<Tx>(pool: PostgresPool<unknown>, transaction: OrmTransaction<Tx, unknown>): Session<Tx> {
+/** `least` is the level in the inbox's options. */
+export function ormSession<Tx>(
+  pool: PostgresPool<unknown>,
+  transaction: OrmTransaction<Tx, unknown>,
+  least: Isolation | undefined,
+): Session<Tx> {
   wrapConnect(pool);
-  return async <T>(connection: PostgresConnection, loan: Readonly<Loan>, handle: (tx: Tx) => Promise<T>): Promise<T> => {
+  return async <T>({ connection, loan, isolation }: Lent, handle: (tx: Tx) => Promise<T>): Promise<T> => {
     const offer = { pool, connection: connection as PostgresConnection | undefined };
     let ended: { result: T } | { error: unknown } | undefined;
+    loan.isBeginning = true;
     const run = async (tx: Tx) => {
       offer.connection = undefined;
+      loan.isBeginning = false;
       try {
         if (loan.depth !== 1) {
           const text =
             "expected an ORM that begins its transaction on the inbox's connection, but it did not; give both one pool";
           throw TaskError.retry("ROLLED_BACK", text);
         }
+        requireSameDatabase(tx, connection);
+        const wanted = isStronger(loan.wanted, least) ? loan.wanted : least;
+        if (wanted !== isolation) throw new OtherIsolation(wanted);
         ended = { result: await handle(tx) };
       } catch (error) {
         ended = { error };
@@ -58,6 +73,15 @@ export function ormSession<Tx>(pool: PostgresPool<unknown>, transaction: OrmTran
     if (ended && loan.depth === 0 && !loan.wasRolledBack) return ended.result;
     throw TaskError.retry("ROLLED_BACK", "expected the ORM to run the handler and commit its transaction, but it did not");
   };
+}
+
+/** Knex takes any connection that it is handed, so its statements would go to the wrong database. */
+function requireSameDatabase(tx: unknown, connection: PostgresConnection): void {
+  if (typeof tx !== "function") return;
+  const meant = (tx as { client?: { config?: { connection?: { database?: unknown } } } }).client?.config?.connection?.database;
+  const { database } = connection as { database?: unknown };
+  if (typeof meant !== "string" || typeof database !== "string" || meant === "" || meant === database) return;
+  throw TaskError.retry("ROLLED_BACK", `expected Knex on the inbox's database ${database}, but it is set up for ${meant}`);
 }
 
 /** Outside an offer, the pool works as before. */

@@ -1,14 +1,16 @@
 import { decoderOf, type DecodeOptions } from "../body.js";
 import { Client } from "../client.js";
 import { ConfigError } from "../errors.js";
+import { DECODE, WORKER } from "../options.js";
 import { inRange, TIMER_MAX_MS } from "../time.js";
-import type { Job, Result } from "../worker/job.js";
+import type { Decoder, Job, Result } from "../worker/job.js";
 import { runWorker } from "../worker/run.js";
 import { TaskError, type WorkerOptions } from "../worker/task.js";
 import type { Call } from "./call.js";
-import { Contract, NOTHING } from "./contract.js";
+import { Contract } from "./contract.js";
 import type { MemoryInbox } from "./memory.js";
 import { PostgresInbox } from "./postgres.js";
+import { whilePruning } from "./pruning.js";
 
 /** Carries out a step, or undoes it. It gets the saga's input; what it returns is the step's output. */
 export type StepHandler<T> = (input: T, call: Call) => unknown;
@@ -45,6 +47,7 @@ export class Participant<Db = never> {
 
   /** A participant without steps. It can have up to 16 queues. */
   constructor(client: Client, inbox: MemoryInbox | PostgresInbox<Db>, options: ParticipantOptions = {}) {
+    Client.coreOf(client).check("a participant", options, ["timeoutMs"]);
     this.#client = client;
     this.#inbox = inbox;
     this.#timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS) ?? 60_000;
@@ -52,7 +55,7 @@ export class Participant<Db = never> {
 
   /** Carries out the steps that come from this queue. */
   step<T = unknown>(queue: string, handler: StepHandler<T>, options: DecodeOptions<T> = {}): this {
-    const decode = this.#decoderOf(options);
+    const decode = this.#decoderOf("step", options);
     return this.#add(queue, "step", (job, contract) =>
       contract.step(this.#inbox, (call) => job.handle(decode, (input) => handler(input, call))),
     );
@@ -60,36 +63,38 @@ export class Participant<Db = never> {
 
   /** Undoes the steps that come from this queue. The handler must succeed if there is nothing left to undo. */
   undo<T = unknown>(queue: string, handler: StepHandler<T>, options: UndoOptions<T> = {}): this {
-    const decode = this.#decoderOf(options);
+    const decode = this.#decoderOf("undo", options);
     return this.#add(queue, "undo", async (job, contract) => {
       const call = await contract.beginUndo(this.#inbox, options.ask);
-      return call ? contract.undo(this.#inbox, () => job.handle(decode, (input) => handler(input, call))) : NOTHING;
+      return call
+        ? contract.undo(this.#inbox, () => job.handle(decode, (input) => handler(input, call)))
+        : contract.endUndo(this.#inbox);
     });
   }
 
   /** As {@link step}, but the handler's changes in the database and the record commit together. So it is never in doubt. */
   stepInTransaction<T = unknown>(queue: string, handler: TransactionHandler<T, Db>, options: DecodeOptions<T> = {}): this {
-    const [inbox, decode] = [this.#postgres(), this.#decoderOf(options)];
+    const [inbox, decode] = [this.#postgres(), this.#decoderOf("step", options)];
     return this.#add(queue, "step", (job, contract) =>
-      inbox.transactFor(job, this.#timeoutMs, (transaction) => {
+      inbox.transactFor(job, this.#timeoutMs, (transaction, leftMs) => {
         const handle = (call: Call) => transaction.guarded((db) => job.handle(decode, (input) => handler(input, call, db)));
-        return contract.step(transaction, handle, () => transaction.abandon());
+        return contract.step(transaction, handle, { leftMs, onLate: () => transaction.abandon() });
       }),
     );
   }
 
   /** As {@link undo}, but the handler's changes in the database and the record commit together. */
   undoInTransaction<T = unknown>(queue: string, handler: TransactionHandler<T, Db>, options: UndoOptions<T> = {}): this {
-    const [inbox, decode] = [this.#postgres(), this.#decoderOf(options)];
+    const [inbox, decode] = [this.#postgres(), this.#decoderOf("undo", options)];
     return this.#add(queue, "undo", async (job, contract) => {
       // Calls must stay refused even if the handler fails. So this is a transaction of its own.
       const call = await contract.beginUndo(inbox, options.ask);
-      if (!call) return NOTHING;
-      return inbox.transactFor(job, this.#timeoutMs, async (transaction) => {
+      if (!call) return contract.endUndo(inbox);
+      return inbox.transactFor(job, this.#timeoutMs, async (transaction, leftMs) => {
         // Two workers may have come this far.
-        if (!(await contract.isUndoing(transaction))) return NOTHING;
+        if (!(await contract.isUndoing(transaction))) return contract.endUndo(transaction);
         const handle = () => transaction.guarded((db) => job.handle(decode, (input) => handler(input, call, db)));
-        return contract.undo(transaction, handle, () => transaction.abandon());
+        return contract.undo(transaction, handle, { leftMs, onLate: () => transaction.abandon() });
       });
     });
   }
@@ -97,21 +102,28 @@ export class Participant<Db = never> {
   /** Works until `options.signal` is aborted and it has stopped gracefully. It rejects if the server refuses it. */
   async run(options: WorkerOptions = {}): Promise<void> {
     if (this.#queues.size === 0) throw new ConfigError("expected a participant with a step or an undo, but it has none");
-    return runWorker(Client.coreOf(this.#client), [...this.#queues.keys()], options, async (job) => {
-      const { queue, saga } = job.task;
-      if (!saga) {
-        const text = `expected a message of a saga on ${queue}, but it belongs to none; send it to another queue`;
-        throw TaskError.permanent("NO_SAGA", text);
-      }
-      const handle = this.#queues.get(queue)?.[saga.undo ? "undo" : "step"];
-      if (handle) return handle(job, new Contract(job, saga, this.#timeoutMs));
-      const what = saga.undo ? "an undo" : "a step";
-      throw TaskError.permanent("NO_HANDLER", `expected a handler for ${what} on ${queue}, but this worker has none`);
-    });
+    const [core, inbox] = [Client.coreOf(this.#client), this.#inbox];
+    core.check("a participant's run", options, WORKER);
+    const run = () => runWorker(core, [...this.#queues.keys()], options, (job) => this.#work(job));
+    return inbox instanceof PostgresInbox ? whilePruning(inbox.pruning("sagas"), (text) => core.warn(text), run) : run();
   }
 
-  #decoderOf<T>({ decode }: DecodeOptions<T>): (body: Uint8Array, contentType: string) => T | Promise<T> {
-    return decoderOf(decode, Client.coreOf(this.#client).rpc.codec);
+  async #work(job: Job): Promise<Result> {
+    const { queue, saga } = job.task;
+    if (!saga) {
+      const text = `expected a message of a saga on ${queue}, but it belongs to none; send it to another queue`;
+      throw TaskError.permanent("NO_SAGA", text);
+    }
+    const handle = this.#queues.get(queue)?.[saga.undo ? "undo" : "step"];
+    if (handle) return handle(job, new Contract(job, saga, this.#timeoutMs));
+    const what = saga.undo ? "an undo" : "a step";
+    throw TaskError.permanent("NO_HANDLER", `expected a handler for ${what} on ${queue}, but this worker has none`);
+  }
+
+  #decoderOf<T>(direction: "step" | "undo", options: DecodeOptions<T>): Decoder<T> {
+    const core = Client.coreOf(this.#client);
+    core.check(direction, options, DECODE, direction === "undo" ? ["ask"] : []);
+    return decoderOf(options.decode, core.rpc.codec);
   }
 
   #add(queue: string, direction: "step" | "undo", handle: Handle): this {

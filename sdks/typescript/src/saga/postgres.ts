@@ -1,14 +1,21 @@
-import { DAY_MS, inRange } from "../time.js";
+import { ConfigError } from "../errors.js";
+import { checkOptions, INBOX, warnOnConsole } from "../options.js";
+import { DAY_MS, inRange, now, sleep } from "../time.js";
 import type { Job } from "../worker/job.js";
-import { ormSession, plainSession } from "./orm.js";
-import type { Transition } from "./record.js";
+import { TaskError } from "../worker/task.js";
+import { ISOLATIONS, OtherIsolation, type Isolation } from "./isolation.js";
+import { ormSession, plainSession, type Session } from "./orm.js";
+import { ROWS, type Pruning } from "./pruning.js";
+import { LONGEST_KEPT_MS, type Transition } from "./record.js";
 import { SCHEMA } from "./schema.js";
-import { asTaskError, Transaction, type Source } from "./transaction.js";
+import { asTaskError, SERIALIZATION_FAILURE, Transaction, type Begin } from "./transaction.js";
 
-/** How long the inbox may stand still between two statements of its own. */
-const IDLE_MS = 60_000;
-/** The most markers that one transaction deletes. */
-const PRUNED_MAX = 10_000;
+/** How long it may take to create the table, or the index of a large one. */
+const INSTALL_MS = 3_600_000;
+/** How often a handler's transaction runs at most, before a serialization failure counts as a failure of its message. */
+const RUNS_MAX = 20;
+/** The longest pause between two runs. */
+const RERUN_DELAY_MAX_MS = 250;
 
 /** What the inbox uses of a `PoolClient` of the package `pg`. */
 export interface PostgresConnection {
@@ -39,6 +46,11 @@ export interface PostgresInboxOptions {
    * can wait, also as a dead letter. Default 30 days.
    */
   keepMarkersMs?: number | undefined;
+  /**
+   * The isolation level of a handler's transaction. Default: the one that the ORM asks for, or else the database's. After a
+   * serialization failure, the transaction and its handler run again, up to 20 times within the timeout.
+   */
+  isolation?: Isolation | undefined;
 }
 
 /** Calls `run` in a transaction of an ORM, as in `(run) => db.transaction(run)`. `connection` is the inbox's. */
@@ -49,14 +61,24 @@ export type OrmTransaction<Tx, Db> = (run: (tx: Tx) => Promise<void>, connection
  * transactions, so it works through a pooler. The pool stays yours to close.
  */
 export class PostgresInbox<Db = PostgresConnection> {
-  /** The SQL that creates the table, for your own migrations. */
+  /** The SQL that creates or upgrades the table, for your own migrations. */
   static readonly schema: string = SCHEMA;
-  #source: Source<Db>;
+  readonly #pool: PostgresPool<unknown>;
   readonly #keepMarkersMs: number;
+  readonly #isolation: Isolation | undefined;
+  #session: Session<Db> = plainSession;
+  /** The level that the next handler will probably want: an ORM names its own only once the transaction has begun. */
+  #expectedIsolation: Isolation | undefined;
 
   /** An inbox that takes its connections from this pool. */
   constructor(pool: PostgresPool<Db>, options: PostgresInboxOptions = {}) {
-    this.#source = { pool, session: plainSession };
+    checkOptions(warnOnConsole, "an inbox", options, INBOX);
+    const { isolation } = options;
+    if (isolation !== undefined && !ISOLATIONS.includes(isolation)) {
+      throw new ConfigError(`expected one of ${ISOLATIONS.join(", ")} as isolation, but got ${String(isolation)}`);
+    }
+    this.#pool = pool;
+    this.#isolation = this.#expectedIsolation = isolation;
     this.#keepMarkersMs = inRange("keepMarkersMs", options.keepMarkersMs, 1, 36_500 * DAY_MS) ?? 30 * DAY_MS;
     // Without a listener, a restart of the database ends the process. The pool replaces the connection by itself.
     pool.on("error", () => undefined);
@@ -64,73 +86,86 @@ export class PostgresInbox<Db = PostgresConnection> {
 
   /**
    * The same inbox, whose handlers get the transaction of an ORM in place of a connection. The ORM must use the inbox's pool, or
-   * begin on `connection`. Its transaction then becomes a savepoint in the inbox's. For that, this wraps the pool's `connect`.
+   * begin on `connection`. Its transaction then becomes a savepoint in the inbox's, which takes on its isolation level. For that,
+   * this wraps the pool's `connect`.
    */
   withOrm<Tx>(transaction: OrmTransaction<Tx, Db>): PostgresInbox<Tx> {
-    const { pool } = this.#source;
-    const inbox = new PostgresInbox<Tx>(pool as PostgresPool<Tx>, { keepMarkersMs: this.#keepMarkersMs });
-    inbox.#source = { pool, session: ormSession(pool, transaction as OrmTransaction<Tx, unknown>) };
+    const options = { keepMarkersMs: this.#keepMarkersMs, isolation: this.#isolation };
+    const inbox = new PostgresInbox<Tx>(this.#pool as PostgresPool<Tx>, options);
+    inbox.#session = ormSession(this.#pool, transaction as OrmTransaction<Tx, unknown>, this.#isolation);
     return inbox;
   }
 
-  /** Creates the table, unless it exists. */
+  /** Creates the table and its index, unless they exist. */
   async createTable(): Promise<void> {
-    // Two connections that create the same table at once get an error. So they take turns.
-    const sql = `SELECT pg_advisory_xact_lock(hashtext('ticketrail_inbox'));${SCHEMA}`;
-    await Transaction.run(this.#source, IDLE_MS, (transaction) => transaction.query(sql, undefined, IDLE_MS));
+    await Transaction.run(this.#pool, (transaction) => transaction.query(SCHEMA, undefined, INSTALL_MS));
   }
 
   /**
-   * Deletes the records that changed last more than `keepMs` ago, and returns their number. Call it once a day or so. Make
-   * `keepMs` longer than the longest saga, such as 30 days. Records of calls that did not end are kept for at least 400 days.
-   * It leaves processed markers alone.
+   * Forgets the steps that changed last more than `keepMs` ago, and returns their number. A participant does that by itself after
+   * 400 days. To keep the table smaller, call this once a day or so, with more than the longest saga plus the age of the oldest
+   * backup that you would restore. Records of calls that did not end are kept for 400 days. It leaves processed markers alone.
    */
   async forget(keepMs: number): Promise<number> {
-    const sql =
-      "DELETE FROM ticketrail_inbox WHERE key NOT LIKE '|%' AND changed_at < now() - make_interval(secs => $1) AND " +
-      "(state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')";
+    const sql = `WITH deleted AS (DELETE FROM ticketrail_inbox
+      WHERE ${ROWS.sagas} AND changed_at < now() - make_interval(secs => $1)
+      AND (state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days') RETURNING key)
+      SELECT count(*)::text AS steps FROM deleted WHERE split_part(key, '|', 4) !~ '^(saga|undo)'`;
     const values = [inRange("keepMs", keepMs, 0, Number.MAX_SAFE_INTEGER) / 1000];
-    const { rowCount } = await Transaction.run(this.#source, IDLE_MS, (transaction) => transaction.query(sql, values, Infinity));
-    return rowCount ?? 0;
+    const { rows } = await Transaction.run(this.#pool, (transaction) => transaction.query(sql, values, Infinity));
+    return Number((rows[0] as { steps: string }).steps);
   }
 
-  /** @internal Deletes a batch of old markers, and says whether there may be more. */
-  async pruneMarkers(): Promise<boolean> {
-    const sql = `DELETE FROM ticketrail_inbox WHERE key IN (SELECT key FROM ticketrail_inbox
-      WHERE key LIKE '|%' AND changed_at < now() - make_interval(secs => $1) LIMIT ${PRUNED_MAX} FOR UPDATE SKIP LOCKED)`;
-    const values = [this.#keepMarkersMs / 1000];
-    const { rowCount } = await Transaction.run(this.#source, IDLE_MS, (transaction) =>
-      transaction.query(sql, values, 10 * IDLE_MS),
-    );
-    return rowCount === PRUNED_MAX;
+  /** @internal */
+  pruning(rows: Pruning["rows"]): Pruning {
+    return { pool: this.#pool, rows, keepMs: rows === "markers" ? this.#keepMarkersMs : LONGEST_KEPT_MS };
   }
 
-  /** @internal It ends when its message is given up: a handler that ignores its signal must not keep the connection. */
-  transactFor<T>(job: Job, idleMs: number, work: (transaction: Transaction<Db>) => Promise<T>): Promise<T> {
-    const { signal } = job.task;
+  /** @internal Runs a handler's transaction, and again after a serialization failure. `work` gets the time that is left. */
+  async transactFor<T>(
+    job: Job,
+    timeoutMs: number,
+    work: (transaction: Transaction<Db>, leftMs: number) => Promise<T>,
+  ): Promise<T> {
+    const { signal, body } = job.task;
+    const [sent, ends] = [new Uint8Array(body), now() + timeoutMs];
     job.dropEarlierProgress();
-    return this.transact(idleMs, (transaction) => {
-      if (signal.aborted) transaction.abandon();
-      else signal.addEventListener("abort", () => transaction.abandon());
-      return work(transaction);
-    });
+    let [isolation, leftMs] = [this.#expectedIsolation, timeoutMs];
+    for (let runs = 1; ; runs++) {
+      try {
+        const begin = { session: this.#session, isolation, idleMs: timeoutMs, signal };
+        return await this.#transact((transaction) => work(transaction, leftMs), begin);
+      } catch (error) {
+        if (runs === RUNS_MAX) throw error;
+        if (error instanceof OtherIsolation) {
+          isolation = this.#expectedIsolation = error.wanted;
+          continue;
+        }
+        if (!(error instanceof TaskError) || error.kind !== "retry" || error.code !== SERIALIZATION_FAILURE) throw error;
+        await sleep(Math.random() * Math.min(RERUN_DELAY_MAX_MS, 5 << runs), signal);
+        leftMs = ends - now();
+        if (leftMs <= 0 || signal.aborted) throw error;
+        // A handler that takes bytes may have changed them.
+        body.set(sent);
+      }
+    }
   }
 
   /** @internal */
   change<T>(key: string, transition: Transition<T>): Promise<T> {
-    return this.transact(IDLE_MS, (transaction) => transaction.change(key, transition));
+    return this.#transact((transaction) => transaction.change(key, transition));
   }
 
-  /** @internal As `Transaction.run`. An error of `work` stays as it is; one of the database becomes a `TaskError`. */
-  async transact<T>(idleMs: number, work: (transaction: Transaction<Db>) => Promise<T>): Promise<T> {
+  /** As `Transaction.run`. An error of `work` stays as it is; one of the database becomes a `TaskError`. */
+  async #transact<T>(work: (transaction: Transaction<Db>) => Promise<T>, begin?: Begin<Db>): Promise<T> {
     let failure: { error: unknown } | undefined;
+    const watched = (transaction: Transaction<Db>) =>
+      work(transaction).catch((error: unknown) => {
+        failure = { error };
+        throw error;
+      });
     try {
-      return await Transaction.run(this.#source, idleMs, (transaction) =>
-        work(transaction).catch((error: unknown) => {
-          failure = { error };
-          throw error;
-        }),
-      );
+      return await Transaction.run(this.#pool, watched, begin);
     } catch (error) {
       throw failure ? failure.error : asTaskError(error);
     }

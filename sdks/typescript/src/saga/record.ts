@@ -1,5 +1,10 @@
 // What an inbox knows of one step, and what follows from it. The SDKs of all languages share these transitions.
 
+import { DAY_MS } from "../time.js";
+
+/** How long an inbox keeps the records of sagas: a month longer than the longest deadline. */
+export const LONGEST_KEPT_MS = 400 * DAY_MS;
+
 export type State =
   /** A call began, and may have had an effect. `repeated`: an earlier one had begun too, and did not end. */
   | { name: "begun"; repeated: boolean }
@@ -75,6 +80,12 @@ export function fail(epoch: number): Transition<undefined> {
     const isOnlyCall = record?.state.name === "begun" && !record.state.repeated && record.epoch === epoch;
     return [!record || isOnlyCall ? { state: { name: "failed" }, epoch, changedAt: now } : record, undefined];
   };
+}
+
+/** The record that an undo goes by. That of a saga which started long ago may have been pruned, so none is no proof there. */
+export function orPruned(record: StepRecord | undefined, startedAt: number | undefined, now: number): StepRecord | undefined {
+  const isOld = startedAt !== undefined && now - startedAt > LONGEST_KEPT_MS;
+  return record ?? (isOld ? { state: { name: "begun", repeated: true }, epoch: 0, changedAt: now } : undefined);
 }
 
 /** A worker wants to undo the step. If there is nothing to undo, a late call must still find the record. */

@@ -2,20 +2,29 @@ import { textOf } from "../errors.js";
 import { TIMER_MAX_MS, within } from "../time.js";
 import { chainOf, codeOf } from "../worker/causes.js";
 import { TaskError } from "../worker/task.js";
-import { followsFailure, lend, wentOnError } from "./nested.js";
-import type { Session } from "./orm.js";
+import { isolationOf, type Isolation } from "./isolation.js";
+import { followsFailure, lend, wentOnError, type Loan } from "./nested.js";
+import { plainSession, type Session } from "./orm.js";
 import type { PostgresConnection, PostgresPool } from "./postgres.js";
 import type { State, StepRecord, Store, Transition } from "./record.js";
 import { inTransaction } from "./scope.js";
 
+/** How long the inbox may stand still between two statements of its own. */
+export const IDLE_MS = 60_000;
+/** The SQLSTATE after which a handler's transaction runs again. */
+export const SERIALIZATION_FAILURE = "40001";
 /** How long the database may take for a statement that waits for no lock. A firewall can forget a connection. */
 const SILENCE_MS = 15_000;
 /** A rollback waits behind any statement that the handler has left running. */
 const ROLLBACK_MS = 1_000;
 const NO_SUCH_TABLE = "42P01";
 const NO_SUCH_CURSOR = "34000";
-/** The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. */
-const OUTAGES = ["080", "25006", "53", "57P", "58", "XX"];
+const READ_ONLY = "25006";
+/**
+ * The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. It lacks 53200 and 53400, since one
+ * statement can use up the locks, the memory or the temporary files, and would do so at each attempt.
+ */
+const OUTAGES = ["080", READ_ONLY, "530", "531", "533", "57P", "58", "XX"];
 // This makes a handler's own COMMIT fail and roll back: PostgreSQL runs the query of such a cursor when it commits, and this one
 // fails. The cursor ends with its transaction, so closing it also shows that the transaction is still the same.
 const OPEN_GUARD = `DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR
@@ -28,7 +37,8 @@ const LACKING = new Set(["22P05", "22021"]);
 const LOCK = `INSERT INTO ticketrail_inbox AS inbox (key, state) VALUES ($1, 'new')
   ON CONFLICT (key) DO UPDATE SET epoch = inbox.epoch
   RETURNING state, repeated, epoch::text, result, extract(epoch FROM undoing_since)::text AS since,
-    extract(epoch FROM changed_at)::text AS changed, extract(epoch FROM clock_timestamp())::text AS now`;
+    extract(epoch FROM changed_at)::text AS changed, extract(epoch FROM clock_timestamp())::text AS now,
+    current_setting('transaction_isolation') AS isolation`;
 const WRITE = `UPDATE ticketrail_inbox SET state = $2, repeated = $3, epoch = $4, result = $5, undoing_since = to_timestamp($6),
   changed_at = to_timestamp($7) WHERE key = $1`;
 
@@ -40,50 +50,58 @@ interface Row {
   since: string | null;
   changed: string;
   now: string;
+  isolation: string;
 }
 
-/** Where transactions get their connections, and what a handler gets for one. */
-export interface Source<Db> {
-  pool: PostgresPool<unknown>;
+/** How a transaction begins. */
+export interface Begin<Db> {
+  /** What a handler gets for it. */
   session: Session<Db>;
+  /** None: the database's default. */
+  isolation: Isolation | undefined;
+  /** PostgreSQL ends it if no statement comes for this long: a worker that stands still must not lock a record for ever. */
+  idleMs: number;
+  /** Ends it when its message is given up: a handler that ignores the signal must not keep the connection. */
+  signal?: AbortSignal;
 }
 
 /** A transaction of the inbox. */
 export class Transaction<Db> implements Store {
   readonly db: PostgresConnection;
-  readonly #session: Session<Db>;
-  readonly #idleMs: number;
+  readonly #begin: Begin<Db>;
+  /** The level that it has, known once it has locked a record. */
+  #isolation: Isolation | undefined;
   #isReleased = false;
   #isLost = false;
   // PostgreSQL may end the connection between two statements. The next one then fails.
   readonly #onLost = () => (this.#isLost = true);
 
-  private constructor(db: PostgresConnection, session: Session<Db>, idleMs: number) {
+  private constructor(db: PostgresConnection, begin: Begin<Db>) {
     this.db = db;
-    this.#session = session;
-    this.#idleMs = idleMs;
+    this.#begin = begin;
     db.on("error", this.#onLost);
   }
 
-  /**
-   * Commits if `work` succeeds, and rolls back if not. PostgreSQL ends the transaction if no statement comes for `idleMs`: a
-   * worker that stands still must not lock a record for ever.
-   */
+  /** Commits if `work` succeeds, and rolls back if not. Without `begin`, it is a transaction of the inbox's own. */
   static async run<Db, T>(
-    { pool, session }: Source<Db>,
-    idleMs: number,
+    pool: PostgresPool<unknown>,
     work: (transaction: Transaction<Db>) => Promise<T>,
+    begin: Begin<Db> = { session: plainSession, isolation: "read committed", idleMs: IDLE_MS },
   ): Promise<T> {
+    const { isolation, idleMs, signal } = begin;
     const connecting = pool.connect();
     const db = await within(connecting, SILENCE_MS, () => {
       connecting.then((late) => late.release()).catch(() => undefined);
       return new Error(`the pool gave no connection within ${SILENCE_MS} ms`);
     });
-    const transaction = new Transaction<Db>(db, session, idleMs);
+    const transaction = new Transaction<Db>(db, begin);
+    const abandon = () => transaction.abandon();
+    if (signal?.aborted) abandon();
+    signal?.addEventListener("abort", abandon);
     try {
       // A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
       await transaction.query(
-        "BEGIN ISOLATION LEVEL READ COMMITTED; " +
+        `BEGIN${isolation ? ` ISOLATION LEVEL ${isolation.toUpperCase()}` : ""}; ` +
           `SET LOCAL idle_in_transaction_session_timeout = ${Math.min(Math.ceil(idleMs), TIMER_MAX_MS)}; ` +
           "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'",
       );
@@ -100,6 +118,7 @@ export class Transaction<Db> implements Store {
       await transaction.query("ROLLBACK", undefined, ROLLBACK_MS).catch(() => transaction.abandon());
       throw error;
     } finally {
+      signal?.removeEventListener("abort", abandon);
       transaction.#release(false);
     }
   }
@@ -107,22 +126,32 @@ export class Transaction<Db> implements Store {
   /** Runs a handler, and makes sure that it leaves the transaction open. */
   async guarded<T>(handle: (db: Db) => Promise<T>): Promise<T> {
     await this.query(OPEN_GUARD).catch((error: unknown) => Promise.reject(asTaskError(error)));
-    const [db, takeBack, loan] = lend(this.db);
+    const [db, takeBack, loan] = lend(this.db, this.#isolation);
+    const lent = { connection: db, loan, isolation: this.#begin.isolation };
     let done;
     try {
-      done = await inTransaction(() => this.#session(db, loan, handle));
+      done = await inTransaction(() => this.#begin.session(lent, handle));
     } catch (error) {
-      if (error instanceof TaskError) throw error;
-      // The pool must not use this connection again, whatever an ORM has made of its error.
-      if (isOutage(loan.lastError)) this.abandon();
-      throw this.#isLost || isOutage(error) || isOutage(loan.lastError) ? asTaskError(error) : error;
+      throw this.#failureOf(error, loan);
     } finally {
       takeBack();
     }
     await this.query(CLOSE_GUARD).catch((error: unknown) => {
-      throw followsFailure(error) ? wentOnError(loan.lastCause) : asTaskError(error);
+      throw followsFailure(error) ? (conflictIn(loan.lastCause) ?? wentOnError(loan.lastCause)) : asTaskError(error);
     });
     return done;
+  }
+
+  /** What a handler's error means. The errors on its connection count, whatever an ORM has made of them. */
+  #failureOf(error: unknown, { lastError, lastCause, wasReadOnly }: Loan): unknown {
+    const conflict = conflictIn(lastCause) ?? conflictIn(error);
+    if (conflict) return conflict;
+    if (error instanceof TaskError) return error;
+    if (wasReadOnly && sqlStateOf(lastCause) === READ_ONLY)
+      return TaskError.retry(READ_ONLY, textOf(lastCause), { cause: error });
+    // The pool must not use this connection again.
+    if (isOutage(lastError)) this.abandon();
+    return this.#isLost || isOutage(error) || isOutage(lastError) ? asTaskError(error) : error;
   }
 
   /** Closes the connection, so that PostgreSQL rolls back and no later statement has an effect. */
@@ -144,7 +173,8 @@ export class Transaction<Db> implements Store {
   async change<T>(given: string, transition: Transition<T>): Promise<T> {
     try {
       const key = await this.#storable(given);
-      const row = (await this.query(LOCK, [key], this.#idleMs + SILENCE_MS)).rows[0] as Row;
+      const row = (await this.query(LOCK, [key], this.#begin.idleMs + SILENCE_MS)).rows[0] as Row;
+      this.#isolation ??= isolationOf(row.isolation);
       const [{ state, epoch, changedAt }, told] = transition(recordOf(row), Number(row.now) * 1000);
       const result = "result" in state && state.result ? Buffer.from(state.result) : null;
       const since = state.name === "undoing" ? state.since / 1000 : null;
@@ -202,6 +232,12 @@ function isOutage(error: unknown): boolean {
   return OUTAGES.some((outage) => state.startsWith(outage));
 }
 
+/** The serialization failure in an error's chain, as the failure after which the transaction runs again. */
+function conflictIn(error: unknown): TaskError | undefined {
+  const cause = chainOf(error).find((link) => (link as { code?: unknown } | null | undefined)?.code === SERIALIZATION_FAILURE);
+  return cause === undefined ? undefined : TaskError.retry(SERIALIZATION_FAILURE, textOf(cause), { cause });
+}
+
 /** An error of the inbox counts no failure, unless the handler has caused it: nothing is wrong with the message. */
 export function asTaskError(cause: unknown): TaskError {
   if (cause instanceof TaskError) return cause;
@@ -209,7 +245,7 @@ export function asTaskError(cause: unknown): TaskError {
     return TaskError.retry("ROLLED_BACK", "expected a handler that leaves its transaction open, but it has ended it");
   }
   if (followsFailure(cause)) return wentOnError(undefined);
-  return TaskError.unavailable(`expected the store of the inbox to answer, but ${textOf(cause)}`, { cause });
+  return conflictIn(cause) ?? TaskError.unavailable(`expected the store of the inbox to answer, but ${textOf(cause)}`, { cause });
 }
 
 function recordOf(row: Row): StepRecord | undefined {

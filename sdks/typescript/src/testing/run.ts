@@ -1,5 +1,6 @@
 import { decodeOutput, decoderOf, encode, encodeOutput, type DecodeOptions } from "../body.js";
 import { partsOf, type Commit } from "../commit.js";
+import { warnOnConsole } from "../options.js";
 import { callOf, keyOf } from "../saga/call.js";
 import type { StepHandler } from "../saga/participant.js";
 import { Job, plainWork } from "../worker/job.js";
@@ -57,7 +58,15 @@ export async function runHandler<T>(handler: Handler<T>, body: unknown, options:
     ...{ event: undefined, saga: undefined, ...options.task, ...encode(body, options.task?.contentType) },
   };
   const ignore = () => undefined;
-  const host = { namespace: "default", hooks: [], warn: ignore, limit: ignore, postLimits: ignore, report: ignore };
+  const host = {
+    namespace: "default",
+    hooks: [],
+    warn: ignore,
+    warnOnce: warnOnConsole,
+    limit: ignore,
+    postLimits: ignore,
+    report: ignore,
+  };
   const times = { enqueuedAtMs: Date.now(), firstEnqueuedAtMs: Date.now() };
   const job = new Job({ serial: 1, hasDependency: false, ...times, progress: encodeOutput(options.progress), task }, host);
   let returned: unknown;
@@ -90,7 +99,7 @@ export function runStep<T>(handler: StepHandler<T>, input: unknown, options: Run
   const { step = "step", undo = false, epoch = 1, inDoubt } = options;
   const outputs = new Map(Object.entries(options.outputs ?? {}).map(([name, output]) => [name, encodeOutput(output)]));
   const place = { namespace: "default", definition: "test", id: "test-1", ...options.saga, step, undo, outputs };
-  const saga = { ...place, idempotencyKey: keyOf(place, undo) };
+  const saga = { ...place, idempotencyKey: keyOf(place, undo ? "undo" : "do") };
   const attempt = { epoch, inDoubt, ownOutput: encodeOutput(options.ownOutput) };
   const task = { remainingMs: () => 60_000, ...options.task, saga };
   return runHandler((decoded: T, given) => handler(decoded, callOf(given, saga, attempt)), input, { ...options, task });

@@ -6,9 +6,10 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { Client } from "../client.js";
+import { checkOptions, warnOnConsole } from "../options.js";
 import type { ClientOptions } from "../settings.js";
 import { DELAY_MAX_MS, inRange, now, sleep } from "../time.js";
-import { startingQueues } from "../worker/starting.js";
+import { setSkipping, startingQueues } from "../worker/starting.js";
 import { findProgram, hasTestMode } from "./program.js";
 
 const START_MS = 30_000;
@@ -61,6 +62,7 @@ export class TestServer {
 
   /** Starts one node with an empty directory, and waits until it is ready. */
   static async start(options: TestServerOptions = {}): Promise<TestServer> {
+    checkOptions(warnOnConsole, "a test server", options, ["program", "databaseUrl"]);
     const { program = findProgram(), databaseUrl } = options;
     const isForTests = await hasTestMode(program);
     if (!isForTests && databaseUrl !== undefined) {
@@ -106,14 +108,16 @@ export class TestServer {
   async advance(ms: number, { patienceMs = 3_000 }: AdvanceOptions = {}): Promise<Date> {
     const by = `${Math.ceil(inRange("ms", ms, 0, DELAY_MAX_MS))}ms`;
     const patience = `${Math.ceil(inRange("patienceMs", patienceMs, 0, 3_600_000))}ms`;
-    await this.#waitForWorkers();
-    const printed = await this.rail(["clock", "advance", by, "--patience", patience, "-o", "json"]);
+    const port = this.#address.slice(this.#address.lastIndexOf(":") + 1);
+    await this.#waitForWorkers(port);
+    setSkipping(port, true);
+    const args = ["clock", "advance", by, "--patience", patience, "-o", "json"];
+    const printed = await this.rail(args).finally(() => setSkipping(port, false));
     return new Date((JSON.parse(printed) as { now: string }).now);
   }
 
   /** The server knows a worker only from its first receive, and a worker's thread takes a while to send that. */
-  async #waitForWorkers(): Promise<void> {
-    const port = this.#address.slice(this.#address.lastIndexOf(":") + 1);
+  async #waitForWorkers(port: string): Promise<void> {
     for (const deadline = now() + START_MS; this.#ended === undefined; await sleep(5)) {
       const queues = startingQueues(port);
       if (queues.length === 0) return;

@@ -3,15 +3,13 @@ import { Worker } from "node:worker_threads";
 import { KEEPER_SOURCE } from "../../target/generated/keeper-source.js";
 import { textOf } from "../errors.js";
 import { aroundSend, type Hook, type Operation } from "../hook.js";
+import { checkOptions, once } from "../options.js";
 import { Rpc } from "../rpc/rpc.js";
 import { isInTransaction } from "../saga/scope.js";
 import type { ClientOptions, Logger, Settings } from "../settings.js";
 import { Sharing } from "../sharing.js";
 import { telemetry } from "../telemetry.js";
 import type { FromThread, Start, ToThread } from "./protocol.js";
-
-/** The most warnings about other clusters that are remembered, so as not to repeat them. */
-const REMEMBERED_WARNINGS = 64;
 
 let hasWarnedOfDirectCall = false;
 
@@ -26,13 +24,14 @@ export class Core {
   readonly rpc: Rpc;
   readonly sharing: Sharing;
   readonly hooks: readonly Hook[];
+  /** For a warning whose cause comes back, such as a hinted address that is probed every few seconds. */
+  readonly warnOnce = once((text) => this.warn(text));
   readonly #logger: Logger;
   readonly #tokenFunction: ClientOptions["tokenFunction"];
-  readonly #warned = new Set<string>();
   #thread: Thread | undefined;
 
   constructor(settings: Settings, { logger = console, tokenFunction, codec, hooks = [] }: ClientOptions) {
-    this.rpc = new Rpc(settings, { onWarning: (warning) => this.#warnOnce(warning), tokenSource: tokenFunction, codec });
+    this.rpc = new Rpc(settings, { onWarning: this.warnOnce, tokenSource: tokenFunction, codec });
     this.sharing = new Sharing(this.rpc);
     this.#tokenFunction = tokenFunction;
     this.#logger = logger;
@@ -57,6 +56,11 @@ export class Core {
     return aroundSend(this.hooks, { operation, destination, count, via: "direct" }, call, onLateError);
   }
 
+  /** Warns once of each option that `what` does not have. */
+  check(what: string, options: object | undefined, ...known: (readonly string[])[]): void {
+    checkOptions(this.warnOnce, what, options, ...known);
+  }
+
   warn(text: string): void {
     try {
       this.#logger.warn(`ticketrail: ${text}`);
@@ -78,14 +82,6 @@ export class Core {
     };
   }
 
-  /** The program's calls and the thread's probe a hinted address separately, and again every few seconds. */
-  #warnOnce(text: string): void {
-    if (this.#warned.has(text)) return;
-    if (this.#warned.size >= REMEMBERED_WARNINGS) this.#warned.clear();
-    this.#warned.add(text);
-    this.warn(text);
-  }
-
   #spawn(): Thread {
     // The source is a string, so bundlers have no file to lose. The program's loaders and its --input-type are not for it,
     // and neither is what NODE_OPTIONS preloads.
@@ -98,7 +94,7 @@ export class Core {
     };
     worker.on("error", die).on("exit", die);
     worker.on("message", (message: FromThread) => {
-      if (message.type === "warning") this.#warnOnce(message.text);
+      if (message.type === "warning") this.warnOnce(message.text);
       else void this.#askForToken().then((answer) => worker.postMessage(answer));
     });
     return thread;

@@ -4,8 +4,8 @@ import { inspect, types } from "node:util";
 
 import { toBinary } from "@bufbuild/protobuf";
 
-import { encodeOutput, type Codec } from "../body.js";
-import { partsOf, type Commit } from "../commit.js";
+import { encodeOutput, SchemaFailure, type Codec } from "../body.js";
+import { checkCommit, hasChanges, partsOf, type Commit } from "../commit.js";
 import { textOf } from "../errors.js";
 import { aroundHandler, aroundSend, type Hook } from "../hook.js";
 import { LossyValueError } from "../json.js";
@@ -16,7 +16,7 @@ import { CommitRequestSchema } from "../wire.js";
 import { textWithCauses, verdictIn } from "./causes.js";
 import { logLine, originOf } from "./origin.js";
 import { decodeProgress, encodeProgress, PROGRESS, type TaskWithProgress } from "./progress.js";
-import type { Delivered } from "./protocol.js";
+import type { Delivered, SagaTimes } from "./protocol.js";
 import { stackTraceOf } from "./stack.js";
 import { TaskError, type Handler } from "./task.js";
 import { afterWork, failureOf, OUTPUT_MAX, type Failure, type Verdict } from "./verdict.js";
@@ -41,6 +41,7 @@ export interface Host {
   codec?: Codec | undefined;
   hooks: readonly Hook[];
   warn(text: string): void;
+  warnOnce: (text: string) => void;
   /** Has the keeper send this progress. */
   report(serial: number, progress: Uint8Array): void;
   /** Has the keeper settle with this failure at `deadline`, even if the handler blocks the event loop then. */
@@ -54,6 +55,8 @@ export class Job {
   readonly task: TaskWithProgress;
   readonly hasDependency: boolean;
   readonly firstEnqueuedAtMs: number;
+  readonly outboxRow: string | undefined;
+  readonly sagaTimes: SagaTimes;
   readonly host: Host;
   /** Once the handler was told to stop: the verdict that replaces its failure. */
   interruption: Verdict | undefined;
@@ -63,10 +66,15 @@ export class Job {
   #timer: NodeJS.Timeout | undefined;
   #earlierProgress: Uint8Array;
 
-  constructor({ serial, task, hasDependency, enqueuedAtMs, firstEnqueuedAtMs, progress }: Delivered, host: Host) {
+  constructor(
+    { serial, task, hasDependency, enqueuedAtMs, firstEnqueuedAtMs, progress, outboxRow, sagaTimes }: Delivered,
+    host: Host,
+  ) {
     this.serial = serial;
     this.hasDependency = hasDependency;
     this.firstEnqueuedAtMs = firstEnqueuedAtMs;
+    this.outboxRow = outboxRow;
+    this.sagaTimes = sagaTimes ?? {};
     this.host = host;
     this.#earlierProgress = progress;
     const signal = () => (this.#controller ??= new AbortController()).signal;
@@ -130,10 +138,10 @@ export class Job {
       body = decode(this.task.body, this.task.contentType);
       if (body instanceof Promise) body = await body;
     } catch (cause) {
-      throw (
-        verdictIn(cause) ??
-        TaskError.permanent("DECODE", `expected a body that the handler can read, but ${textOf(cause)}`, { cause })
-      );
+      const verdict = verdictIn(cause);
+      if (verdict) throw verdict;
+      if (cause instanceof SchemaFailure) throw cause.cause;
+      throw TaskError.permanent("DECODE", `expected a body that the handler can read, but ${textOf(cause)}`, { cause });
     }
     try {
       return await this.#resultOf(await handler(body));
@@ -148,7 +156,7 @@ export class Job {
     if (types.isNativeError(output)) throw output;
     let code = "OUTPUT";
     try {
-      const encoded = this.#encodeOutput(output);
+      const encoded = this.#encodeOutput(output, commit !== undefined);
       if (encoded.length > OUTPUT_MAX) {
         throw new Error(`expected an output of at most ${OUTPUT_MAX} bytes, but the handler gave ${encoded.length}`);
       }
@@ -159,8 +167,29 @@ export class Job {
     }
   }
 
+  /** A hook has returned a value after its handler's success. It cannot see that result, so this is often by accident. */
+  async #replaced(result: Result, returned: unknown): Promise<Result> {
+    if (partsOf(returned).commit || types.isNativeError(returned)) return this.#resultOf(returned);
+    // This is what `Promise.all([next(), …])` gives.
+    if (Array.isArray(returned) && returned.includes(undefined)) return result;
+    const hook = `a hook on ${this.task.queue}`;
+    try {
+      encodeOutput(returned, this.host.codec);
+    } catch {
+      this.host.warnOnce(`${hook} returns a value that cannot be an output, so the handler's stays; return nothing`);
+      return result;
+    }
+    if (result.output.length > 0) {
+      this.host.warnOnce(
+        `${hook} replaces the handler's output; return nothing to keep it, or withCommit({}, output) to mean it`,
+      );
+    }
+    return { output: (await this.#resultOf(returned)).output, commit: result.commit };
+  }
+
   #encodeCommit(commit: Commit): Promise<Uint8Array> {
-    const { namespace, codec, hooks } = this.host;
+    const { namespace, codec, hooks, warnOnce } = this.host;
+    checkCommit(warnOnce, commit);
     const request = commitRequest(namespace, commit, codec);
     return aroundSend(hooks, { operation: "commit", destination: "", count: countOf(request), via: "ack" }, (headers) => {
       addCommitHeaders(request, headers);
@@ -168,16 +197,17 @@ export class Job {
     });
   }
 
-  #encodeOutput(output: unknown): Uint8Array {
+  #encodeOutput(output: unknown, hasCommit: boolean): Uint8Array {
     if (isLazy(output))
       throw new Error("expected a handler that has done its work, but it returned a generator, stream or promise");
-    requireData(output, new Set());
+    requireData(output, hasCommit, new Set());
     try {
       return encodeOutput(output, this.host.codec);
     } catch (error) {
-      // `() => fetch(…)` returns a value by accident. Outside a saga, no later step needs it.
-      if (this.task.saga || !((error as Error).cause instanceof LossyValueError)) {
-        const advice = "return nothing from the handler, or convert its output (a BigInt to a string, say)";
+      // `() => fetch(…)` returns a value by accident. Only the data of a step is needed later.
+      const isNeeded = this.task.saga?.undo === false && !(output instanceof Response);
+      if (isNeeded || !((error as Error).cause instanceof LossyValueError)) {
+        const advice = "return nothing from the handler, or convert its output (a Set to an array, say)";
         throw new Error(`${advice}: ${textOf(error)}`, { cause: error });
       }
       this.#warn(`is acked without its output: ${textOf(error)}`);
@@ -196,7 +226,7 @@ export class Job {
         this.host.hooks,
         this.task,
         () => work(this),
-        (returned) => this.#resultOf(returned),
+        (returned, inner) => (inner ? this.#replaced(inner, returned) : this.#resultOf(returned)),
       );
       return output.length > 0 || commit ? { kind: "ack", output, commit } : { kind: "ack" };
     } catch (thrown) {
@@ -241,7 +271,7 @@ function isLazy(value: unknown): boolean {
 }
 
 /** Refuses unfinished work and commits at any depth. An encoder would write them as data, or drop them. */
-function requireData(value: unknown, seen: Set<object>): void {
+function requireData(value: unknown, isBesideCommit: boolean, seen: Set<object>): void {
   if (typeof value !== "object" || value === null || ArrayBuffer.isView(value) || seen.has(value)) return;
   seen.add(value);
   const { then, toJSON } = value as Record<string, unknown>;
@@ -256,8 +286,13 @@ function requireData(value: unknown, seen: Set<object>): void {
   if (partsOf(value).commit) {
     throw new Error("expected data as the output, but it has a commit; return one withCommit(…), and put the output in it");
   }
-  if (types.isMap(value) || types.isSet(value)) for (const entry of value) requireData(entry, seen);
+  if (!isBesideCommit && hasChanges(value)) {
+    throw new Error(
+      "expected data as the output, but it has the changes of a commit; return withCommit(commit, output), and do not copy that",
+    );
+  }
+  if (types.isMap(value) || types.isSet(value)) for (const entry of value) requireData(entry, isBesideCommit, seen);
   // An object with `toJSON` chooses what it shows. The rest, such as the connection of an ORM's row, is no output.
   const shown: unknown = typeof toJSON === "function" ? toJSON.call(value, "") : value;
-  for (const part of shown === value ? Object.values(value) : [shown]) requireData(part, seen);
+  for (const part of shown === value ? Object.values(value) : [shown]) requireData(part, isBesideCommit, seen);
 }

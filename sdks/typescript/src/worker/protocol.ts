@@ -25,6 +25,15 @@ export function claim(claims: Int32Array, index: number): boolean {
   return Atomics.exchange(claims, index, 1) === 0;
 }
 
+/** The times that come with the message of a saga, in milliseconds. A server before 0.4.0 gives none. */
+export interface SagaTimes {
+  startedAt?: number | undefined;
+  /** Set for a start that was resent after a restore: it repeats a saga that started at this time or later. */
+  repeatsSince?: number | undefined;
+  /** How much time a test server has skipped. */
+  skipped?: number | undefined;
+}
+
 /** A received message. */
 export interface Delivered {
   /** Identifies the delivery between the two halves. */
@@ -35,6 +44,9 @@ export interface Delivered {
   firstEnqueuedAtMs: number;
   /** That of earlier attempts; empty if there is none. */
   progress: Uint8Array;
+  /** The UUID of the outbox row that has sent it. */
+  outboxRow?: string | undefined;
+  sagaTimes?: SagaTimes | undefined;
   task: Omit<Task, "signal" | "remainingMs" | "enqueuedAt">;
 }
 
@@ -50,6 +62,8 @@ export type ToKeeper =
   | { type: "progress"; serial: number; progress: Uint8Array }
   /** The answer to a ping: the event loop runs. */
   | { type: "pong" }
+  /** A test server begins or ends to skip time. */
+  | { type: "skipping"; isSkipping: boolean }
   | { type: "stop" };
 
 export type FromKeeper =

@@ -9,7 +9,7 @@ import { inRange, now, TIMER_MAX_MS, timers, wholeInRange } from "../time.js";
 import type { Core } from "./core.js";
 import { Job, type Host, type Work } from "./job.js";
 import { claim, type FromKeeper, type Limit, type ToKeeper } from "./protocol.js";
-import { markStarting } from "./starting.js";
+import { markRunning, markStarting } from "./starting.js";
 import type { WorkerOptions, WorkerState } from "./task.js";
 import type { Failure, Verdict } from "./verdict.js";
 
@@ -32,11 +32,13 @@ export async function runWorker(core: Core, queues: string[], options: WorkerOpt
       core.warn(`onState failed: ${textOf(error)}`);
     }
   };
-  const endStart = markStarting({ origins: core.rpc.settings.origins, queues });
+  const { origins } = core.rpc.settings;
+  const endStart = markStarting({ origins, queues });
   report("working");
   const { port1, port2 } = new MessageChannel();
   const handlers = new Handlers(core, port1, work);
   const stop = () => handlers.stop();
+  const endRun = markRunning({ origins, setSkipping: (isSkipping) => handlers.setSkipping(isSkipping) });
   let leaveThread: (() => Promise<void>) | undefined;
   signal?.addEventListener("abort", stop);
   try {
@@ -53,6 +55,7 @@ export async function runWorker(core: Core, queues: string[], options: WorkerOpt
     });
   } finally {
     endStart();
+    endRun();
     signal?.removeEventListener("abort", stop);
     handlers.interruptAll("the worker has ended");
     port1.close();
@@ -82,6 +85,7 @@ class Handlers {
       codec: core.rpc.codec,
       hooks: core.hooks,
       warn: (text) => core.warn(text),
+      warnOnce: core.warnOnce,
       report: (serial, progress) => this.#post({ type: "progress", serial, progress }),
       limit: (serial, deadline, failure) => this.#limits.push({ serial, deadline, failure }),
       postLimits: () => this.#postLimits(),
@@ -110,6 +114,10 @@ class Handlers {
   stop(): void {
     this.#isStopping = true;
     this.#post({ type: "stop" });
+  }
+
+  setSkipping(isSkipping: boolean): void {
+    this.#post({ type: "skipping", isSkipping });
   }
 
   interruptAll(why: string): void {

@@ -1,3 +1,5 @@
+import { checkOptions, warnOnConsole } from "../options.js";
+
 /** Handles one message. To return acks it, with the return value as its output; to throw retries it. See {@link TaskError}. */
 export type Handler<T> = (body: T, task: Task) => unknown;
 
@@ -116,6 +118,7 @@ export class TaskError extends Error {
     options: { delayMs?: number | undefined; dependency?: string | undefined; cause?: unknown } = {},
   ) {
     super(text, options);
+    checkOptions(warnOnConsole, "a TaskError", options, ["delayMs", "dependency", "cause"]);
     this.kind = kind;
     this.code = code;
     this.delayMs = options.delayMs;

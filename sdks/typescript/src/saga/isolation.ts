@@ -1,0 +1,24 @@
+/** An isolation level of PostgreSQL. */
+export type Isolation = "read committed" | "repeatable read" | "serializable";
+
+/** @internal From the weakest to the strongest. */
+export const ISOLATIONS: readonly Isolation[] = ["read committed", "repeatable read", "serializable"];
+
+/** @internal The level that PostgreSQL uses for this name. It treats `read uncommitted` as `read committed`. */
+export function isolationOf(name: string): Isolation {
+  return ISOLATIONS.find((level) => level === name.toLowerCase().replace(/\s+/g, " ")) ?? "read committed";
+}
+
+/** @internal No level is weaker than any. */
+export function isStronger(level: Isolation | undefined, than: Isolation | undefined): boolean {
+  const rank = (of: Isolation | undefined) => (of ? ISOLATIONS.indexOf(of) : -1);
+  return rank(level) > rank(than);
+}
+
+/** @internal An ORM wants another level than the inbox has begun with. The handler has not run, so the inbox begins again. */
+export class OtherIsolation extends Error {
+  /** Without a level, it wants the database's default. */
+  constructor(readonly wanted: Isolation | undefined) {
+    super(`expected an ORM that keeps to one isolation level, but it now asks for ${wanted ?? "the default"}`);
+  }
+}

@@ -1,0 +1,177 @@
+// What becomes of each attribute of a transaction, with `pg`: in a marked handler, a step and an undo. The ORMs are in orms/.
+
+import assert from "node:assert/strict";
+import { after, describe, it } from "node:test";
+
+import { installSchema, PostgresInbox, TaskError, type Hook, type Isolation } from "@ticketrail/client";
+import { TestServer } from "@ticketrail/client/testing";
+import pg from "pg";
+
+import { RUNNERS, type Declaration, type Runner } from "./application.js";
+import { startPostgres } from "./database.js";
+import { QUIET, until } from "./support.js";
+
+const [database, server] = await Promise.all([startPostgres(), TestServer.start()]);
+const pool = new pg.Pool({ connectionString: database.url });
+const strict = new pg.Pool({ connectionString: database.url, options: "-c default_transaction_isolation=serializable" });
+const second = new pg.Pool({ connectionString: database.url.replace(/postgres$/, "second") });
+after(() => Promise.all([server.stop(), pool.end(), strict.end(), second.end()]).finally(database.stop));
+await installSchema(pool);
+await pool.query("CREATE TABLE effects (name text)");
+await pool.query("CREATE DATABASE second");
+const sender = server.client(QUIET);
+
+type Work = (db: pg.PoolClient, queue: string) => Promise<unknown>;
+
+async function scalar(db: pg.Pool | pg.PoolClient, sql: string, ...values: unknown[]): Promise<unknown> {
+  return (await db.query<unknown[]>({ text: sql, values, rowMode: "array" })).rows[0]?.[0];
+}
+
+const write: Work = async (db, queue) => {
+  await db.query("INSERT INTO effects VALUES ($1)", [queue]);
+  await sender.outbox(db).queue(queue).send(1);
+};
+
+let serial = 0;
+
+/** Runs `work` as a handler, a step and an undo. Each must have this outcome: its failure, or its effects and outbox rows. */
+async function expectOf(run: Runner, expected: RegExp, work: Work, inbox = new PostgresInbox(pool), timeoutMs?: number) {
+  const name = `t${++serial}`;
+  const undone = `[{ name: a, queue: ${name}.first, undo: ${name}.undo }, { name: b, queue: ${name}.fails }]`;
+  await server.apply(`sagas:
+    ${name}-step: { deadline: 1h, steps: [{ name: a, queue: ${name}.step }] }
+    ${name}-undo: { deadline: 1h, steps: ${undone} }`);
+  const failures = new Map<string, string>();
+  const hook: Hook = {
+    async handle({ queue }, next) {
+      const failure = await next().then(
+        () => "",
+        (error: TaskError) => `${error.code} ${error.message}`,
+      );
+      if (!failures.has(queue)) failures.set(queue, failure);
+      if (failure)
+        throw queue.endsWith(".fails") ? TaskError.noEffect("NO", "") : TaskError.retry("NO", "", { delayMs: 600_000 });
+    },
+  };
+  const tested = (["handler", "step", "undo"] as const).map((kind): Declaration => {
+    const queue = `${name}.${kind}`;
+    return { kind, queue, handler: async (_, __, db) => void (await work(db, queue)) };
+  });
+  const declarations: Declaration[] = [
+    ...tested,
+    { kind: "step", queue: `${name}.first`, handler: () => undefined },
+    { kind: "step", queue: `${name}.fails`, handler: () => Promise.reject(TaskError.noEffect("NO", "")) },
+  ];
+  const client = { ...QUIET, addresses: server.address, env: {}, hooks: [hook] };
+  await run({ client, inbox, transaction: true, timeoutMs, declarations }, async () => {
+    await sender.commit({
+      enqueue: [{ queue: `${name}.handler`, body: 1 }],
+      start: ["step", "undo"].map((kind) => ({ definition: `${name}-${kind}`, id: "1", input: 1 })),
+    });
+    await until("three outcomes", () => tested.every(({ queue }) => failures.has(queue)));
+  });
+  for (const { queue } of tested) {
+    const effects = await scalar(pool, "SELECT count(*) FROM effects WHERE name = $1", queue);
+    const rows = await scalar(pool, "SELECT count(*) FROM ticketrail_outbox WHERE queue = $1", `@queue ${queue}`);
+    assert.match(`${String(effects)} ${String(rows)} ${failures.get(queue)}`.trim(), expected, queue);
+  }
+}
+
+const [COMMITTED, failed] = [/^1 1$/, (text: string) => new RegExp(`^0 0 .*${text}`)];
+
+const at =
+  (level: Isolation): Work =>
+  async (db, queue) => {
+    assert.equal(await scalar(db, "SHOW transaction_isolation"), level);
+    await write(db, queue);
+  };
+
+for (const [column, run] of RUNNERS) {
+  describe(column, () => {
+    it("has the isolation level of the pool, or of the option", async () => {
+      await expectOf(run, COMMITTED, at("serializable"), new PostgresInbox(strict));
+      await expectOf(run, COMMITTED, at("repeatable read"), new PostgresInbox(pool, { isolation: "repeatable read" }));
+    });
+
+    it("keeps a read-only transaction read-only, and takes that for no outage", async () => {
+      await expectOf(run, failed("25006 .*read-only"), async (db, queue) => {
+        await db.query("BEGIN READ ONLY");
+        await db.query("COMMIT");
+        await write(db, queue);
+        await assert.rejects(db.query("SET TRANSACTION READ ONLY"), /write its record/);
+        await db.query("BEGIN READ ONLY");
+        await write(db, queue);
+      });
+    });
+
+    it("keeps the timeout of a statement", async () => {
+      await expectOf(run, failed("57014"), async (db, queue) => {
+        await write(db, queue);
+        await db.query("SET LOCAL statement_timeout = 1");
+        await db.query("SELECT pg_sleep(60)");
+      });
+    });
+
+    it("turns a nested transaction into a savepoint, unless it needs a stronger level", async () => {
+      await expectOf(run, COMMITTED, async (db, queue) => {
+        for (const end of ["ROLLBACK", "COMMIT"]) {
+          await db.query("BEGIN ISOLATION LEVEL READ COMMITTED");
+          await write(db, queue);
+          await db.query(end);
+        }
+        for (const sql of ["BEGIN ISOLATION LEVEL REPEATABLE READ", "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE"]) {
+          await assert.rejects(db.query(sql), /option isolation/);
+        }
+      });
+    });
+
+    it("refuses the outbox in a second database that has none", async () => {
+      await expectOf(run, failed("ticketrail_outbox.*installSchema"), async (db, queue) => {
+        await write(db, queue);
+        const other = await second.connect();
+        await other.query("BEGIN");
+        await sender
+          .outbox(other)
+          .queue(queue)
+          .send(1)
+          .finally(() => other.release(true));
+      });
+    });
+
+    it("writes no row in a transaction that has ended", async () => {
+      await expectOf(run, failed("expected an open transaction"), async (db, queue) => {
+        await write(db, queue);
+        await db.query("SELECT 1; ROLLBACK");
+        await sender.outbox(db).queue(queue).send(1);
+      });
+    });
+  });
+}
+
+describe("a serialization failure", () => {
+  const run = RUNNERS[0]![1];
+
+  it("runs the transaction again, even if the handler hides or wraps it", async () => {
+    const runs = new Map<string, number>();
+    const work: Work = async (db, queue) => {
+      const count = runs.set(queue, (runs.get(queue) ?? 0) + 1).get(queue) ?? 0;
+      await write(db, queue);
+      if (count > 2) return;
+      await db.query("DO 'BEGIN RAISE serialization_failure; END'").catch(() => {
+        if (count === 2) throw TaskError.permanent("SOLD_OUT", "");
+      });
+    };
+    await expectOf(run, COMMITTED, work);
+    assert.deepEqual([...runs.values()], [3, 3, 3]);
+  });
+
+  it("is a failure after twenty runs", async () => {
+    let runs = 0;
+    await expectOf(run, failed("40001"), (db) => (runs++, db.query("DO 'BEGIN RAISE serialization_failure; END'")));
+    assert.equal(runs, 60);
+  });
+});
+
+it("an unknown isolation level is refused", () => {
+  assert.throws(() => new PostgresInbox(pool, { isolation: "snapshot" as Isolation }), /as isolation, but got snapshot/);
+});

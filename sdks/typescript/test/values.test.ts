@@ -1,0 +1,154 @@
+// One table of round trips, through each place where a payload is read or written.
+
+import assert from "node:assert/strict";
+import { after, describe, it } from "node:test";
+import { deserialize, serialize } from "node:v8";
+
+import { MemoryInbox, progressOf, TaskError, type Call, type Codec, type Decode, type Task } from "@ticketrail/client";
+import { runHandler, runStep, TestServer } from "@ticketrail/client/testing";
+import { z } from "zod";
+
+import { RUNNERS, type Declaration } from "./application.js";
+import { QUIET } from "./support.js";
+
+/** What another program has sent, what a handler gets, and what it writes back if that differs. */
+const ROWS: Record<string, [sent: string, value: unknown, written?: string]> = {
+  "integer beyond 2^53": [
+    "[9007199254740993,-123456789012345678901234567890]",
+    [2n ** 53n + 1n, -123456789012345678901234567890n],
+  ],
+  "large number of JavaScript": ["[1152921504606847000,1e+21]", [2 ** 60, 1e21]],
+  "long fraction": ["16.7983193277310924", Number("16.7983193277310924"), "16.798319327731093"],
+  "digits in a string": [String.raw`"\"9007199254740993"`, '"9007199254740993'],
+  "time with a zone": ['"2027-03-28T02:30:00.123456+05:45"', "2027-03-28T02:30:00.123456+05:45"],
+  "order of keys": ['{"z":1,"a":2,"m":3}', { z: 1, a: 2, m: 3 }],
+};
+const VALUES = Object.fromEntries(Object.entries(ROWS).map(([name, [, value]]) => [name, value]));
+
+class Money {
+  readonly #cents = 1_999;
+  format() {
+    return this.#cents / 100;
+  }
+}
+const LOSSY = { NaN: NaN, infinity: Infinity, map: new Map([["a", 1]]), set: new Set([1]), private: new Money() };
+
+const server = await TestServer.start();
+after(() => server.stop());
+const echo = (body: unknown) => body;
+const decoded = async <T>(json: string, decode: Decode<T>) => {
+  let got: unknown;
+  return (await runHandler((body) => void (got = body), Buffer.from(json), { decode })).code ?? got;
+};
+
+it("each value is read and written back as the table says", async () => {
+  for (const [name, [sent, value, written = sent]] of Object.entries(ROWS)) {
+    for (const decode of ["json", z.unknown()] as const) {
+      if (decode !== "json" && name === "large number of JavaScript") continue;
+      assert.deepEqual(await decoded(sent, decode), value, name);
+    }
+    assert.equal((await runHandler(echo, value, { decode: "bytes" })).output?.toString(), [...Buffer.from(written)].join(), name);
+  }
+  assert.equal(await decoded(JSON.stringify(new Date(0)), "json"), "1970-01-01T00:00:00.000Z");
+});
+
+const V8: Codec = { contentType: "application/x-v8", encode: serialize, decode: deserialize };
+
+for (const [column, run] of RUNNERS) {
+  describe(column, () => {
+    for (const [format, codec] of Object.entries({ JSON: undefined, "a codec": V8 })) {
+      it(`the values survive each place with ${format}`, async () => {
+        const name = `${column}-${codec ? "codec" : "json"}`;
+        // The server finds items only in JSON.
+        const each = codec ? "" : `, { name: each, each: input.items, steps: [{ name: item, queue: ${name}.item }] }`;
+        await server.apply(`
+          queues: { ${name}: { outcome_retention: 1h } }
+          sagas:
+            ${name}:
+              deadline: 1h
+              steps: [{ name: first, queue: ${name}.first }${each}, { name: told, signal: true }, { name: last, queue: ${name}.last }]`);
+        const seen: Record<string, unknown> = {};
+        const handler = (body: unknown, task: Task) => {
+          if (task.receiveCount > 1) return (seen.progress = progressOf(task).earlier());
+          progressOf(task).report((seen.body = body));
+          throw TaskError.retry("AGAIN", "", { delayMs: 0 });
+        };
+        const last = (_: unknown, call: Call) =>
+          void Object.assign(seen, { output: call.output("first"), signal: call.output("told") });
+        const declarations: Declaration[] = [
+          { kind: "handler", queue: name, handler },
+          { kind: "step", queue: `${name}.first`, handler: (input: { items: unknown[] }) => (seen.input = input.items[0]) },
+          { kind: "step", queue: `${name}.item`, handler: (item) => void (seen.item = item) },
+          { kind: "step", queue: `${name}.last`, handler: last },
+        ];
+        const options = { ...QUIET, addresses: server.address, env: {}, codec };
+        await run({ client: options, inbox: new MemoryInbox(), transaction: false, declarations }, async (client) => {
+          const result = await client.queue(name).result(await client.queue(name).send(VALUES));
+          seen.result = result?.state === "acked" && result.output;
+          await client.saga(name).start("1", { items: [VALUES] });
+          await client.saga(name).signal("1", "told", { output: VALUES });
+          seen.saga = (await client.saga(name).wait("1"))?.output("first");
+        });
+        for (const place of ["body", "progress", "result", "input", "output", "signal", "saga", ...(codec ? [] : ["item"])]) {
+          assert.deepEqual(seen[place], VALUES, place);
+          assert.deepEqual(Object.keys(seen[place]["order of keys"] as object), ["z", "a", "m"], place);
+        }
+      });
+    }
+  });
+}
+
+it("what JSON would change is refused in each place", async () => {
+  const client = server.client(QUIET);
+  for (const [name, value] of Object.entries(LOSSY)) {
+    const sends = [
+      () => client.queue("lossy").send([value]),
+      () => client.topic("lossy").publish([value]),
+      () => client.saga("lossy").start("1", [value]),
+      () => client.saga("lossy").signal("1", "a", { output: [value] }),
+      () =>
+        client
+          .outbox({ query: () => assert.fail("it was written") })
+          .queue("lossy")
+          .send([value]),
+    ];
+    for (const send of sends) await assert.rejects(send(), { name: "ConfigError", message: /JSON cannot hold/ }, name);
+    assert.equal((await runStep(() => [value], {})).code, "OUTPUT", name);
+    assert.equal((await runHandler((_, task) => progressOf(task).report([value]), {})).code, "PROGRESS", name);
+  }
+  assert.deepEqual((await runHandler(echo, new (class Ping {})())).output, {});
+});
+
+it("a schema gets the exact value, or refuses the message", async () => {
+  for (const digits of ["9007199254740993", "1152921504606847000", "7"]) {
+    assert.equal(await decoded(digits, z.coerce.bigint()), BigInt(digits));
+  }
+  assert.equal(await decoded("1152921504606847000", z.number()), 2 ** 60);
+  assert.equal(await decoded("16.7983193277310924", z.number()), Number("16.7983193277310924"));
+  const decimal = z.string().regex(/^\d+\.\d+$/);
+  assert.equal(await decoded('"16.7983193277310924"', decimal), "16.7983193277310924");
+  const refused: [string, Decode<unknown>][] = [
+    ["9007199254740993", z.number()],
+    ["19.99", z.int()],
+    ["19.99", z.coerce.bigint()],
+    ["16.7983193277310924", decimal],
+  ];
+  for (const [json, schema] of refused) assert.equal(await decoded(json, schema), "DECODE", json);
+});
+
+it("a field that nobody reads fails nothing", async () => {
+  const json = '{"id": 7, "odd": [1e999, 123456789012345678901234567890, 0.12345678901234567890123]}';
+  assert.deepEqual(await decoded(json, z.object({ id: z.int() })), { id: 7 });
+  assert.equal((await runHandler(({ id }: { id: number }) => id, Buffer.from(json))).output, 7);
+});
+
+it("a refinement that throws is an ordinary failure", async () => {
+  const down = () => Object.assign(new Error("no database"), { code: "ECONNREFUSED" });
+  const throwing = () => {
+    throw down();
+  };
+  for (const refinement of [throwing, () => Promise.reject(down())]) {
+    const { verdict, code } = await runHandler(echo, 7, { decode: z.number().refine(refinement) });
+    assert.deepEqual([verdict, code], ["retry", "ECONNREFUSED"]);
+  }
+});
