@@ -15,6 +15,8 @@ const CLIENT_CLAIMS: [&str; 4] = ["azp", "client_id", "cid", "appid"];
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OtherClient {
     id: Value,
+    /// The claims of the token that have this id. Another one may be a company's own.
+    claims: Vec<&'static str>,
     refusal: Invalid,
 }
 
@@ -25,7 +27,7 @@ impl OtherClient {
             let start = name.as_str().and_then(|name| name.strip_suffix('*')).filter(|start| !start.is_empty());
             start.zip(self.id.as_str()).is_some_and(|(start, id)| id.starts_with(start))
         };
-        CLIENT_CLAIMS.iter().filter_map(|claim| claims.get(*claim)).any(|name| *name == self.id || begins(name))
+        self.claims.iter().filter_map(|claim| claims.get(*claim)).any(|name| *name == self.id || begins(name))
     }
 
     /// Why the token is refused, if no identity names its client.
@@ -41,7 +43,7 @@ pub(crate) fn other(claims: &Claims, issuer: &Issuer) -> Result<Option<OtherClie
         return Ok(None);
     }
     let known: Vec<&str> = issuer.client_ids().chain(issuer.other_clients.iter().map(String::as_str)).collect();
-    let clients = known.join(" or ");
+    let clients = if known.is_empty() { "a program for itself".to_owned() } else { known.join(" or ") };
     let Some(claim) = CLIENT_CLAIMS.into_iter().find(|claim| names_client(claims, claim)) else {
         // Then any of its audiences may be the client, or its subject is.
         let is_known = texts(claims, "aud").all(|audience| known.contains(&audience))
@@ -50,7 +52,11 @@ pub(crate) fn other(claims: &Claims, issuer: &Issuer) -> Result<Option<OtherClie
     };
     let is_accepted = texts(claims, claim).all(|client| known.contains(&client) || is_about_itself(claims, client));
     let refusal = Invalid::OtherClient { clients, claim: claim.to_owned() };
-    Ok((!is_accepted).then(|| OtherClient { id: claims[claim].clone(), refusal }))
+    Ok((!is_accepted).then(|| {
+        let id = claims[claim].clone();
+        let claims = CLIENT_CLAIMS.into_iter().filter(|claim| claims.get(*claim) == Some(&id)).collect();
+        OtherClient { id, claims, refusal }
+    }))
 }
 
 /// Whether `claim` has the client. In an ID token, all but `azp` may be a company's own claims.
@@ -232,14 +238,26 @@ mod tests {
     }
 
     #[test]
+    fn other_clients_takes_no_pattern() {
+        let issuer = json!({ "url": "https://login.shop.example", "audiences": ["api"], "other_clients": ["ci-*"] });
+        let issuer: Issuer = serde_json::from_value(issuer).expect("an issuer");
+        assert!(issuer.check().is_err_and(|problem| problem.contains("expected whole ids")));
+    }
+
+    #[test]
     fn its_id_or_the_beginning_of_it_names_a_client() {
-        let client = OtherClient { id: json!("portal"), refusal: Invalid::Malformed };
+        let issuer = json!({ "url": "https://login.shop.example", "audiences": ["api"], "known_clients_only": true });
+        let issuer: Issuer = serde_json::from_value(issuer).expect("an issuer");
+        assert_eq!(issuer.check(), Ok(()), "an issuer may serve only programs");
+        let token = json!({ "aud": "api", "azp": "portal", "client_id": "portal", "cid": "port-12" });
+        let client = other(token.as_object().expect("claims"), &issuer).expect("a client").expect("another one");
         for (claims, is_named) in [
             (json!({ "azp": "portal", "groups": "on-call" }), true),
             (json!({ "client_id": "portal" }), true),
             (json!({ "azp": "port*" }), true),
             (json!({ "azp": "port" }), false),
             (json!({ "azp": "cr*" }), false),
+            (json!({ "cid": "port*" }), false),
             (json!({ "azp": "*" }), false),
             (json!({ "azp": "crm" }), false),
             (json!({ "groups": "portal" }), false),

@@ -113,11 +113,10 @@ impl Issuer {
         if self.name_claims.is_empty() {
             return Err("name_claim: expected the name of a claim, but the list is empty".to_owned());
         }
-        if self.known_clients_only && self.other_clients.is_empty() && self.client_ids().next().is_none() {
-            return Err(
-                "known_clients_only: expected `console`, `cli` or `other_clients` beside it, but there is none"
-                    .to_owned(),
-            );
+        if let Some(pattern) = self.other_clients.iter().find(|client| client.ends_with('*')) {
+            return Err(format!(
+                "other_clients: expected whole ids, but got {pattern:?}; an identity's `azp` can have a `*`"
+            ));
         }
         let all = all_algorithms();
         if self.algorithms.is_empty() || self.algorithms.iter().any(|name| !all.contains(name)) {

@@ -89,7 +89,7 @@ pub enum Invalid {
     /// It has an accepted audience, but another application has got it.
     #[error(
         "expected a token that was issued to {clients}, but the claim {claim:?} of this one names another client; if that client may \
-         call, add it to the issuer's `other_clients`"
+         call, name it in an identity that matches the token, or add it to the issuer's `other_clients`"
     )]
     OtherClient {
         /// The ids of the accepted clients.
