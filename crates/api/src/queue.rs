@@ -249,8 +249,9 @@ impl QueueService for QueueApi {
             None => receiving.await,
         }
         .map_err(|error| refused::counted(&self.handle, error))?;
+        let skipped = self.handle.skipped();
         let response = v1::ReceiveResponse {
-            deliveries: deliveries.into_iter().map(message::delivery).collect(),
+            deliveries: deliveries.into_iter().map(|delivery| message::delivery(delivery, skipped)).collect(),
             position: reply.map(|reply| call::position(&reply, origin)),
             origin: Some(call::origin(origin)),
             waited: Some(field::duration(waited)),

@@ -317,6 +317,11 @@ impl Handle {
         self.groups.advance_clock(by, patience).await
     }
 
+    /// How much time a node for tests has skipped. For any other node, it is zero.
+    pub fn skipped(&self) -> Duration {
+        self.groups.skipped()
+    }
+
     /// Refuses unless the cluster uses this format of log entries, or a newer one.
     ///
     /// # Errors

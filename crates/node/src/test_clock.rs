@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use futures::future::BoxFuture;
 use ticketrail_core::QueueId;
@@ -21,6 +22,8 @@ pub struct TestClock {
     pub(crate) check: Option<Check>,
     /// The queues that have waited for a worker in vain. Its lock lets one call advance the clock at a time.
     pub(crate) unattended: Arc<Mutex<BTreeSet<QueueId>>>,
+    /// The sum of all skips, in milliseconds.
+    pub(crate) skipped_ms: Arc<AtomicU64>,
 }
 
 impl fmt::Debug for TestClock {

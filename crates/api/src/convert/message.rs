@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use ticketrail_core::command::{Commit, Content, Enqueue, EventHeader, RetryPolicy};
-use ticketrail_core::query::{Clock, MessageState, SagaDelivery};
+use ticketrail_core::query::{Clock, MessageState};
 use ticketrail_core::query::{
     DeadLetter, DeadReason, Delivery, FailureClass, FailureInfo, Filter, HeldBy, LeaseInfo, MessageInfo,
     RetainedOutcome,
@@ -288,7 +288,7 @@ fn first(first: &First) -> v1::FirstMessage {
 }
 
 /// A delivery. A message that was acked as it was received has no lease.
-pub(crate) fn delivery(delivery: Delivery) -> v1::Delivery {
+pub(crate) fn delivery(delivery: Delivery, skipped: std::time::Duration) -> v1::Delivery {
     let Delivery {
         id,
         queue,
@@ -316,7 +316,7 @@ pub(crate) fn delivery(delivery: Delivery) -> v1::Delivery {
         failures,
         limited,
         own_limits_only,
-        saga: saga.map(saga::delivery),
+        saga: saga.map(|step| saga::delivery(step, skipped)),
         progress,
         first_enqueued_at: first_enqueued_at.map(|at| timestamp_of_ms(at.0)),
     }
@@ -383,7 +383,7 @@ pub(crate) fn message_info(info: MessageInfo, clock: &Clock) -> v1::MessageInfo 
         expires_at: expires_at.map(|at| timestamp_of_ms(at.0)),
         retry: retry.map(retry_to_wire),
         dead_letter_queue,
-        saga: saga.map(|message| saga::delivery(SagaDelivery { message, outputs: Vec::new() })),
+        saga: saga.map(saga::step_of_message),
         redrives,
         holds,
         key,

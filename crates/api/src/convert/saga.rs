@@ -6,6 +6,8 @@ pub(crate) mod definition;
 pub(crate) mod info;
 pub(crate) mod preview;
 
+use std::time::Duration;
+
 use ticketrail_core::command::{
     CancelSaga, CompleteStep, RetryStep, SagaChange, SagaKey, SagaVerb, StartSaga, StepResult,
 };
@@ -231,13 +233,23 @@ pub(crate) fn phase_to_wire(phase: SagaPhase) -> v1::SagaPhase {
     }
 }
 
-/// What the worker of a saga's message gets beside the input.
-pub(crate) fn delivery(delivery: SagaDelivery) -> v1::SagaDelivery {
-    let SagaDelivery { message, outputs } = delivery;
+/// What the worker of a saga's message gets beside the input. `skipped` is the time that a node for tests has skipped.
+pub(crate) fn delivery(delivery: SagaDelivery, skipped: Duration) -> v1::SagaDelivery {
+    let SagaDelivery { message, outputs, started_at, repeats_since } = delivery;
+    v1::SagaDelivery {
+        outputs: outputs.into_iter().map(|output| (output.step, output.output)).collect(),
+        started_at: started_at.map(|at| field::timestamp_of_ms(at.0)),
+        repeats_since: repeats_since.map(|at| field::timestamp_of_ms(at.0)),
+        skipped: (!skipped.is_zero()).then(|| field::duration(skipped)),
+        ..step_of_message(message)
+    }
+}
+
+/// The step that a message belongs to.
+pub(crate) fn step_of_message(message: SagaMessage) -> v1::SagaDelivery {
     let idempotency_key = message.idempotency_key();
     let SagaMessage { saga, step, undo } = message;
-    let outputs = outputs.into_iter().map(|output| (output.step, output.output)).collect();
-    v1::SagaDelivery { saga: Some(key_to_wire(saga)), step, undo, idempotency_key, outputs }
+    v1::SagaDelivery { saga: Some(key_to_wire(saga)), step, undo, idempotency_key, ..Default::default() }
 }
 
 /// The identity of a saga in protobuf. Whether it is a shadow stands beside it.
@@ -361,7 +373,8 @@ mod tests {
     fn a_worker_gets_the_outputs_by_step_and_a_key_for_its_work() {
         let output = SagaOutput { step: "reserve".into(), output: "42".into() };
         let message = SagaMessage { saga: domain_key(), step: "pay".into(), undo: true };
-        let wire = delivery(SagaDelivery { message, outputs: vec![output] });
+        let step = SagaDelivery { message, outputs: vec![output], started_at: None, repeats_since: None };
+        let wire = delivery(step, Duration::ZERO);
         assert_eq!(wire.idempotency_key, "default|order|pay|undo|o-1");
         assert_eq!(wire.outputs.get("reserve"), Some(&Bytes::from("42")));
         assert!(wire.undo);

@@ -219,8 +219,9 @@ impl Consuming {
                 if deliveries.is_empty() {
                     return None;
                 }
+                let skipped = self.api.handle.skipped();
                 let part = v1::Deliveries {
-                    deliveries: deliveries.into_iter().map(message::delivery).collect(),
+                    deliveries: deliveries.into_iter().map(|delivery| message::delivery(delivery, skipped)).collect(),
                     position: reply.map(|reply| call::position(&reply, origin)),
                     stamp: self.stamps.at(begun + waited),
                 };

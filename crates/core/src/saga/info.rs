@@ -444,6 +444,10 @@ pub struct SagaDelivery {
     /// The outputs of all steps before this one, directly or through others, that have one, in the order of the text. For
     /// an undo also that of the step itself.
     pub outputs: Vec<SagaOutput>,
+    /// When the saga started; `None`: the leader runs a version that does not say.
+    pub started_at: Option<Timestamp>,
+    /// If its start was resent: a saga with its id that started at this time or later was lost, and this one repeats it.
+    pub repeats_since: Option<Timestamp>,
 }
 
 /// The output of a step.

@@ -6,6 +6,7 @@
 mod idle;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ticketrail_core::command::SkipTime;
@@ -43,12 +44,21 @@ impl RaftGroups {
         }
         let end = term.clock.now().plus(u64::try_from(by.as_millis()).unwrap_or(u64::MAX));
         while term.clock.now() < end {
+            let until = next.map_or(end, |next| next.min(end));
+            // Before the skip, so that the messages which it makes ready tell their workers of it.
+            test_clock.skipped_ms.fetch_add(until.0.saturating_sub(term.clock.now().0), Ordering::Relaxed);
             // In a task of its own: once the state has skipped, the clock must follow, even if the client has hung up.
-            let skipping = tokio::spawn(skip(Arc::clone(node), term.clone(), next.map_or(end, |next| next.min(end))));
+            let skipping = tokio::spawn(skip(Arc::clone(node), term.clone(), until));
             skipping.await.map_err(|error| ChangeError::Unknown(error.to_string()))??;
             next = idle.wait().await?;
         }
         Ok(term.clock.now())
+    }
+
+    /// How much time this node has skipped.
+    pub(crate) fn skipped(&self) -> Duration {
+        let clock = self.first.config.test_clock.as_ref();
+        Duration::from_millis(clock.map_or(0, |clock| clock.skipped_ms.load(Ordering::Relaxed)))
     }
 }
 
