@@ -25,6 +25,8 @@ class MessageOptions(TypedDict, total=False):
     """How long until the message becomes ready."""
     available_at: datetime | None
     """When it becomes ready, in place of a delay. It needs a time zone, and a past time means now."""
+    ttl: float | timedelta | None
+    """It expires this long after it first becomes ready, 1 ms to 366 days. Default: the queue's."""
     group: str | None
     """The messages of a group are delivered one at a time, in order."""
     dedup_id: str | None
@@ -111,7 +113,7 @@ def message(body: object, options: MessageOptions, codec: Codec | None) -> _pb.N
     check_keywords(options, MessageOptions)
     _texts.require_in(options)
     data, content_type = _bodies.encode(body, codec)
-    delay, available_at = options.get("delay"), options.get("available_at")
+    delay, available_at, ttl = options.get("delay"), options.get("available_at"), options.get("ttl")
     if delay is not None and available_at is not None:
         raise TypeError("expected either a delay or available_at, but got both")
     return _pb.NewMessage(
@@ -121,6 +123,7 @@ def message(body: object, options: MessageOptions, codec: Codec | None) -> _pb.N
         headers=_trace.with_span(options.get("headers")),
         delay=None if delay is None else _time.to_wire(_time.seconds("delay", delay)),
         available_at=_time.to_timestamp("available_at", available_at),
+        ttl=None if ttl is None else _time.to_wire(_time.seconds("ttl", ttl, 0.001)),
         group=options.get("group"),
         priority=_priority(options.get("priority")),
         dedup_id=options.get("dedup_id"),
