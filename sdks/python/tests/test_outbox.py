@@ -27,6 +27,7 @@ class Recorder:
 
 def test_the_schema_is_that_of_the_relay() -> None:
     assert (ROOT / "crates/client/src/outbox/schema.sql").read_bytes() == schema.OUTBOX.encode()
+    assert (ROOT / "crates/client/src/saga/inbox/postgres.sql").read_bytes() == schema.INBOX.encode()
 
 
 def test_programs_can_install_at_the_same_time(postgres: str, name: str) -> None:
@@ -67,6 +68,18 @@ def test_a_transaction_that_has_ended_is_refused(rail_database_url: str, dead_ad
         with db.transaction(), pytest.raises(RuntimeError, match="expected an open transaction"):
             client.outbox(ended).queue("mail").send(3)
     assert column(rail_database_url, ROWS) == ["@queue mail"]
+
+
+def test_a_pipeline_needs_an_open_transaction_too(rail_database_url: str, dead_address: str) -> None:
+    with psycopg.connect(rail_database_url, autocommit=True) as db:
+        outbox = Client(dead_address).outbox(db)
+        with db.pipeline(), db.transaction():
+            outbox.queue("kept").send(1)
+        with pytest.raises((psycopg.Error, RuntimeError), match="transaction"), db.pipeline():
+            db.execute("BEGIN")
+            db.execute("ROLLBACK")
+            outbox.queue("lost").send(1)
+    assert column(rail_database_url, ROWS) == ["@queue kept"]
 
 
 def test_each_client_takes_only_its_kind_of_transaction(rail_database_url: str, dead_address: str) -> None:
@@ -153,6 +166,20 @@ def test_an_argument_that_is_no_str_is_named(dead_address: str, value: Any) -> N
             with pytest.raises(TypeError, match=re.escape(f"expected a str as {argument}, but got {type(value).__name__}")):
                 call(via)
     assert recorder.rows == []
+
+
+def test_a_message_expires_after_its_ttl(rail_server_with_relay: Server, rail_database_url: str) -> None:
+    client = rail_server_with_relay.client()
+    client.queue("mail").send("direct", ttl=3_600)
+    client.queue("mail").send("kept")
+    client.commit(Commit().enqueue("mail", "commit", ttl=timedelta(hours=1)))
+    with psycopg.connect(rail_database_url) as db, db.transaction():
+        client.outbox(db).queue("mail").send("outbox", ttl=3_600)
+        with pytest.raises(ValueError, match="ttl"):
+            client.outbox(db).queue("mail").send("never", ttl=0)
+    for minutes, ready in ((50, 4), (20, 1)):
+        rail_server_with_relay.advance(timedelta(minutes=minutes))
+        assert client.queue("mail").counts().ready == ready
 
 
 def test_a_message_has_a_delay_or_a_time(client: Client, name: str) -> None:

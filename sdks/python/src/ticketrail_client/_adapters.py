@@ -32,7 +32,7 @@ class OutboxAdapter(Protocol):
     """What `Client.outbox` needs of the transaction of another driver."""
 
     def insert_outbox_row(self, row: OutboxRow) -> None:
-        """Inserts the row. Raises if the transaction is not open."""
+        """Inserts the row. Raises if the transaction is not open, as a `SAVEPOINT` does even after a `ROLLBACK` in SQL."""
 
 
 class AsyncOutboxAdapter(Protocol):
@@ -51,7 +51,8 @@ def _require_open(is_open: object, how: str) -> None:
         raise RuntimeError(f"expected an open transaction for the outbox, but there is none; make the call inside `{how}`")
 
 
-def _psycopg(given: Any, row: OutboxRow) -> Any:
+def _psycopg_statements(given: Any, row: OutboxRow) -> Iterator[Any]:
+    """Yields what each `execute` returns."""
     psycopg = sys.modules["psycopg"]
     is_block = isinstance(given, psycopg.Transaction | psycopg.AsyncTransaction)
     connection = given.connection if is_block else given
@@ -61,7 +62,15 @@ def _psycopg(given: Any, row: OutboxRow) -> Any:
     _require_open(not (has_ended or is_idle or connection.closed), "connection.transaction()")
     # Not the connection's own kind of cursor, which may have other placeholders.
     cursor = psycopg.AsyncCursor if isinstance(connection, psycopg.AsyncConnection) else psycopg.Cursor
-    return cursor(connection).execute(_POSITIONAL, row, prepare=False)
+    # In a pipeline, the status lags behind the statements.
+    for statement in _PROBE if connection.pgconn.pipeline_status else ():
+        yield cursor(connection).execute(statement, prepare=False)
+    yield cursor(connection).execute(_POSITIONAL, row, prepare=False)
+
+
+async def _psycopg_async(given: Any, row: OutboxRow) -> None:
+    for executing in _psycopg_statements(given, row):
+        await executing
 
 
 @contextlib.contextmanager
@@ -129,7 +138,7 @@ def _unknown(given: object, expected: str, other: str) -> TypeError:
 
 def blocking(given: Any) -> Callable[[OutboxRow], object]:
     if _is(given, "psycopg", "Connection", "Transaction"):
-        return partial(_psycopg, given)
+        return lambda row: list(_psycopg_statements(given, row))
     if _is(given, "django.db.backends.base.base", "BaseDatabaseWrapper") or _is(
         given, "django.utils.connection", "ConnectionProxy"
     ):
@@ -151,7 +160,7 @@ def _adapted(adapter: Any, row: OutboxRow) -> None:
 
 def for_asyncio(given: Any) -> Callable[[OutboxRow], Awaitable[object]]:
     if _is(given, "psycopg", "AsyncConnection", "AsyncTransaction"):
-        return partial(_psycopg, given)
+        return partial(_psycopg_async, given)
     if _is(given, "sqlalchemy.ext.asyncio", "async_scoped_session"):
         return partial(given().run_sync, _sqlalchemy)
     if _is(given, "sqlalchemy.ext.asyncio", "AsyncSession", "AsyncConnection"):
