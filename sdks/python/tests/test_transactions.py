@@ -72,13 +72,17 @@ def test_the_twentieth_serialization_failure_counts(server: Server, name: str, s
 
 
 @each_place
-def test_read_only_is_refused(server: Server, name: str, stack: Psycopg, place: str) -> None:
-    error: Any = first_attempt(server, name, stack.inbox(), place, lambda _, db: stack.run(db, "SET TRANSACTION READ ONLY"))
-    # SQLAlchemy's savepoint takes the setting with it.
-    assert error.code == "25006" and "read-only" in error.text
-    with pytest.raises(Exception, match="read-only transaction"), stack.transaction() as db:
+def test_nothing_is_written_in_a_read_only_transaction(server: Server, name: str, stack: Psycopg, place: str) -> None:
+    def write(body: object, db: Any) -> None:
         stack.run(db, "SET TRANSACTION READ ONLY")
         stack.outbox(db).queue("mail").send(1)
+
+    error: Any = first_attempt(server, name, stack.inbox(), place, write)
+    assert _causes.with_sqlstate(error, "25006") and not isinstance(error, DependencyUnavailableError)
+    error = first_attempt(server, f"{name}r", stack.inbox(), place, lambda _, db: stack.run(db, "SET TRANSACTION READ ONLY"))
+    assert (error and error.code) == (None if stack.handler_is_in_savepoint else "25006")
+    with pytest.raises(Exception, match="read-only transaction"), stack.transaction() as db:
+        write(None, db)
     assert column(stack.url, GROUPS) == []
 
 

@@ -16,6 +16,9 @@ from ticketrail_client.testing import Server
 class Psycopg:
     """The subclasses for the ORMs are in `frameworks`. `db` is what a handler gets."""
 
+    # Then what it sets ends before the inbox writes its record.
+    handler_is_in_savepoint = False
+
     def __init__(self, url: str, client: Client, closing: contextlib.ExitStack) -> None:
         self.url, self.client, self.closing = url, client, closing
         self.options = "-c statement_timeout=77s"

@@ -7,4 +7,5 @@ from django.conf import settings
 
 @pytest.fixture(scope="session")
 def django_db_modify_db_settings(postgres: str) -> None:
-    settings.DATABASES["default"]["HOST"] = psycopg.conninfo.conninfo_to_dict(postgres)["host"]
+    for database in settings.DATABASES.values():
+        database["HOST"] = psycopg.conninfo.conninfo_to_dict(postgres)["host"]

@@ -3,6 +3,7 @@
 from config.settings import *  # noqa: F403
 
 DATABASES = {"default": {"ENGINE": "django.db.backends.postgresql", "NAME": "postgres", "USER": "test", "PORT": 5432}}
+DATABASES["billing"] = {**DATABASES["default"], "TEST": {"NAME": "test_billing"}}
 BACKEND = "ticketrail_client.django.backend.TaskBackend"
 TASKS = {
     "default": {"BACKEND": BACKEND},

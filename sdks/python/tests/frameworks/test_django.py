@@ -6,10 +6,11 @@ from typing import Any
 import pytest
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
+from django.core.management import call_command
 from django.db import IntegrityError, OperationalError, ProgrammingError, close_old_connections, connection, transaction
 
 from shop.models import LedgerEntry, Order
-from support import stats, until
+from support import ROOT, stats, until
 from ticketrail_client import AsyncClient, Call, Hook, Outgoing, PermanentError, RetryError, Task, _dual_write
 from ticketrail_client.django import DjangoInbox, get_client, outbox
 from ticketrail_client.django.testing import running_server
@@ -48,6 +49,31 @@ def test_the_outbox_needs_an_atomic_block(node: Server) -> None:
         outbox().queue("mail").send(3)
     node.advance(0)
     assert stats(node, "mail")["enqueued"] == 1
+
+
+@pytest.mark.django_db
+def test_the_transaction_of_a_test_is_no_atomic_block(django_assert_num_queries: Any) -> None:
+    with pytest.raises(RuntimeError, match=r"transaction\.atomic"):
+        outbox().queue("mail").send(1)
+    with transaction.atomic(), django_assert_num_queries(1):
+        outbox().queue("mail").send(1)
+
+
+def test_migrate_upgrades_the_tables_of_a_release(transactional_db: None) -> None:
+    call_command("migrate", "ticketrail", "0001")
+    runs("CREATE SCHEMA released; SET search_path = released, public")()
+    try:
+        for table in ("outbox", "inbox"):
+            runs((ROOT / f"cluster-tests/fixtures/schemas/{table}-0.3.0.sql").read_text())()
+        with transaction.atomic():
+            outbox().queue("mail").send(1)
+        call_command("migrate", "ticketrail")
+        with connection.cursor() as cursor:
+            cursor.execute("""SELECT count(*), to_regclass('released.ticketrail_inbox_age') IS NOT NULL,
+                to_regprocedure('released.ticketrail_outbox_commit()') IS NOT NULL FROM released.ticketrail_outbox""")
+            assert cursor.fetchone() == (1, True, True)
+    finally:
+        runs("RESET search_path; DROP SCHEMA released CASCADE")()
 
 
 def test_the_orm_commits_with_the_marker(node: Server, caplog: pytest.LogCaptureFixture) -> None:

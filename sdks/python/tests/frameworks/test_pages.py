@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 import psycopg
+import tomlkit
 
 from commands import running
 from support import ROOT, blocks, column, environment, until
@@ -45,6 +46,10 @@ def test_the_page_for_django(rail_server_with_relay: Server, rail_database_url: 
     python(tmp_path, variables, "manage.py", "migrate")
     assert "Ran 2 tests" in python(tmp_path, variables, "manage.py", "test", "--noinput")
 
+    with (tmp_path / "settings.py").open("a") as settings:
+        settings.write("DATABASES['default']['TEST'] = {'MIGRATE': False}\n")
+    assert "Ran 2 tests" in python(tmp_path, variables, "manage.py", "test", "--noinput")
+
     server.apply(tmp_path / "shop.yaml")
     with running(
         server, tmp_path, "manage.py", "ticketrail_worker", "--processes", "2", DJANGO_SETTINGS_MODULE="settings"
@@ -62,6 +67,24 @@ def test_the_page_for_fastapi(server: Server, rail_database_url: str, tmp_path: 
     variables = environment(server, DATABASE_URL=rail_database_url)
     variables.pop("DJANGO_SETTINGS_MODULE", None)
     assert "1 passed" in python(tmp_path, variables, "-m", "pytest", "-p", "ticketrail_client.pytest_plugin", "test_shop.py")
+
+
+def test_alembic_keeps_the_tables(server: Server, rail_database_url: str, tmp_path: Path) -> None:
+    # The package is not installed here, so this folder declares its entry point.
+    project = tomlkit.parse((ROOT / "sdks/python/pyproject.toml").read_text())["project"]
+    [(plugin, target)] = project["entry-points"]["alembic.plugins"].items()
+    (installed := tmp_path / "ticketrail_client-0.dist-info").mkdir()
+    (installed / "METADATA").write_text("Name: ticketrail-client\nVersion: 0\n")
+    (installed / "entry_points.txt").write_text(f"[alembic.plugins]\n{plugin} = {target}\n")
+    program = """
+import sys, sqlalchemy
+from alembic.autogenerate import compare_metadata
+from alembic.migration import MigrationContext
+with sqlalchemy.create_engine(sys.argv[1]).connect() as db:
+    print([(change[0], change[1].name) for change in compare_metadata(MigrationContext.configure(db), sqlalchemy.MetaData())])
+"""
+    url = rail_database_url.replace("postgresql:", "postgresql+psycopg:")
+    assert python(tmp_path, environment(server), "-c", program, url) == "[('remove_table', 'effects')]\n"
 
 
 def test_the_worker_command_reloads_and_outlasts_a_syntax_error(server: Server, name: str, tmp_path: Path) -> None:

@@ -2,18 +2,22 @@
 
 import contextlib
 import importlib
+import math
 from collections.abc import Iterator
-from datetime import timedelta
+from datetime import datetime, timedelta
+from decimal import Decimal
 from typing import Any
 
 import django
 import pytest
-from django.db import transaction
+from django.core import checks
+from django.core.exceptions import ImproperlyConfigured
+from django.db import connection, transaction
 from django.utils import timezone
 
 from shop.models import LedgerEntry
 from support import stats
-from ticketrail_client.django import get_client
+from ticketrail_client.django import _workers, get_client
 from ticketrail_client.django.backend import _priority
 from ticketrail_client.django.testing import running_server
 from ticketrail_client.testing import Server
@@ -34,8 +38,25 @@ async def flaky(context: Any) -> None:
 
 
 @tasks.task
+def echo(value: object) -> object:
+    return value
+
+
+@tasks.task
 def unsendable() -> object:
     return object()
+
+
+@tasks.task(takes_context=True)
+def note_backend(context: Any) -> None:
+    LedgerEntry.objects.create(kind=context.task_result.backend)
+
+
+@tasks.task(backend="once", queue_name="once", takes_context=True)
+def query(context: Any, sql: str) -> None:
+    with connection.cursor() as cursor:
+        cursor.execute(sql)
+        LedgerEntry.objects.create(kind=f"{cursor.fetchone()[0]} at attempt {context.attempt}")
 
 
 @pytest.fixture
@@ -82,6 +103,52 @@ def test_a_task_can_run_in_one_transaction_with_its_marker(node: Server) -> None
     id = flaky.enqueue().id
     assert kinds_after(node, minutes=1) == ["attempt 2"]
     assert finished == [(id, "FAILED", [ConnectionRefusedError]), (id, "SUCCESSFUL", [])]
+
+
+def test_a_task_has_the_isolation_level_of_its_database(node: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(connection.settings_dict["OPTIONS"], "isolation_level", connection.Database.IsolationLevel.SERIALIZABLE)
+    query.enqueue("SHOW transaction_isolation")
+    assert kinds_after(node, minutes=1) == ["serializable at attempt 1"]
+
+
+@pytest.mark.django_db(transaction=True, databases="__all__")
+def test_a_task_follows_the_transaction_of_another_database(node: Server) -> None:
+    with transaction.atomic("billing"), pytest.raises(RuntimeError, match="only 'billing' has one"):
+        note.enqueue("refused")
+    with transaction.atomic():
+        with transaction.atomic("billing"):
+            note.enqueue("both commit")
+        with contextlib.suppress(KeyError), transaction.atomic("billing"):
+            note.enqueue("rolled back")
+            raise KeyError
+    assert kinds_after(node, minutes=1) == ["both commit"]
+
+
+def test_backends_share_a_queue_only_with_the_same_options(transactional_db: None, settings: Any) -> None:
+    settings.TASKS = {**settings.TASKS, "twin": {"BACKEND": settings.BACKEND, "OPTIONS": {"TRANSACTION": False}}}
+    with running_server(workers=False) as node, _workers.of_project()[-1]:
+        note_backend.enqueue()
+        note_backend.using(backend="twin").enqueue()
+        assert kinds_after(node, minutes=1) == ["default", "twin"]
+    settings.TASKS = {**settings.TASKS, "twin": {"BACKEND": settings.BACKEND, "OPTIONS": {"TRANSACTION": True}}}
+    assert [problem.id for problem in checks.run_checks()] == ["ticketrail.E003"]
+    with pytest.raises(ImproperlyConfigured, match="QUEUES of its own"):
+        _workers.of_project()
+
+
+@pytest.mark.parametrize(
+    "value", [Decimal("19.99"), datetime.now(), math.nan, object()], ids=["Decimal", "time", "NaN", "object"]
+)
+def test_an_argument_that_json_would_change_is_refused(db: None, value: object) -> None:
+    with pytest.raises((TypeError, ValueError)):
+        echo.enqueue(value)
+
+
+def test_arguments_and_results_keep_their_values(node: Server) -> None:
+    value = {"z": 2**53 + 1, "a": 19.99 / 1.19}
+    id = echo.enqueue(value).id
+    node.advance(0, patience=30)
+    assert list(get_client().queue("default").result(dedup_id=id).output().items()) == list(value.items())
 
 
 def test_what_no_retry_can_mend_is_dead_lettered(node: Server) -> None:

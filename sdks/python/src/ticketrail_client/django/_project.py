@@ -16,6 +16,7 @@ from .. import _limits
 from .._client import Client
 from .._outbox import Outbox
 from .._settings import ClientOptions
+from ._databases import Innermost
 
 _OF_CLIENT = [name.upper() for name in ClientOptions.__annotations__]
 _KEYS = ["ADDRESSES", *_OF_CLIENT, "DATABASE", "MAX_BODY_BYTES", "WORKERS"]
@@ -56,9 +57,13 @@ def get_client() -> Client:
 
 
 def outbox(using: str | None = None) -> Outbox:
-    """The outbox in the open `transaction.atomic` block of a database, by default that of `TICKETRAIL["DATABASE"]`."""
+    """The outbox in the open `transaction.atomic` block of a database, by default that of `TICKETRAIL["DATABASE"]`.
+
+    Unless you name the database, a call is also discarded if it is made in a block of another one, which then rolls back.
+    """
+    connection = connections[database(using)]
     max_body_bytes = configured().get("MAX_BODY_BYTES", _limits.BODY)
-    return get_client().outbox(connections[database(using)], max_body_bytes=max_body_bytes)
+    return get_client().outbox(connection if using else Innermost(connection), max_body_bytes=max_body_bytes)
 
 
 def _forget_client(*, setting: str, **_: object) -> None:

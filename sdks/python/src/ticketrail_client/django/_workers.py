@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import itertools
+from typing import Any
+
 import django
 from django.conf import settings
+from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import import_string
 
@@ -12,13 +16,37 @@ from .._worker import BaseWorker
 from ._project import configured, imported
 
 
+def _task_backends() -> list[Any]:
+    entries = getattr(settings, "TASKS", None) or {}
+    kinds = {alias: import_string(entry["BACKEND"]) for alias, entry in entries.items()}
+    # By this method, because the backend's module needs a package that a project without tasks may lack.
+    backends = [kind(alias, entries[alias]) for alias, kind in kinds.items() if hasattr(kind, "_ticketrail_workers")]
+    for one, other in itertools.combinations(backends, 2):
+        shared = set(one.queues) & set(other.queues)
+        if shared and {"TRANSACTION": False, **one.options} != {"TRANSACTION": False, **other.options}:
+            raise ImproperlyConfigured(
+                f"expected the same OPTIONS for {one.alias!r} and {other.alias!r} in TASKS, since the workers of both take any "
+                f"task from the queue {min(shared)!r}, but they differ; give each backend QUEUES of its own"
+            )
+    return backends
+
+
+def check_task_backends(**_: object) -> list[Any]:
+    try:
+        _task_backends()
+    except (ImportError, KeyError):
+        # Django reports a backend that it cannot load, if the project uses it.
+        return []
+    except ImproperlyConfigured as error:
+        return [checks.Error(str(error), id="ticketrail.E003")]
+    return []
+
+
 def of_project() -> list[BaseWorker]:
     named = configured().get("WORKERS")
     workers = [] if named is None else workers_in(imported(named), "TICKETRAIL['WORKERS']")
-    for alias, entry in (getattr(settings, "TASKS", None) or {}).items():
-        # By this method, because the backend's module needs a package that a project without tasks may lack.
-        if hasattr(backend := import_string(entry["BACKEND"]), "_ticketrail_workers"):
-            workers += backend(alias, entry)._ticketrail_workers()
+    for backend in _task_backends():
+        workers += backend._ticketrail_workers()
     if not workers:
         raise ImproperlyConfigured("expected workers in TICKETRAIL['WORKERS'], or a backend of Ticketrail in TASKS, but got none")
     return workers

@@ -2,8 +2,11 @@
 
 from django.apps import AppConfig
 from django.core import checks
+from django.db.models.signals import pre_migrate
 
 from ._project import check_settings
+from ._schema import install_unless_migrated
+from ._workers import check_task_backends
 
 __all__ = ["TicketrailConfig"]
 
@@ -16,5 +19,7 @@ class TicketrailConfig(AppConfig):
     verbose_name = "Ticketrail"
 
     def ready(self) -> None:
-        """Registers the check of the settings."""
+        """Registers the checks of the settings, and the creation of the tables where migrations are turned off."""
         checks.register(check_settings)
+        checks.register(check_task_backends)
+        pre_migrate.connect(install_unless_migrated, sender=self)

@@ -14,7 +14,7 @@ from typing import Any
 import django
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
-from django.db import transaction
+from django.db import connections, transaction
 from django.utils import timezone
 from django.utils.module_loading import import_string
 
@@ -23,6 +23,7 @@ from .._errors import PermanentError
 from .._settings import WorkerOptions
 from .._task import Task
 from .._worker import Worker
+from ._databases import require_no_other_transaction
 from ._inbox import DjangoInbox
 from ._project import database, get_client, outbox
 
@@ -67,13 +68,17 @@ class TaskBackend(_BaseTaskBackend):
             raise ImproperlyConfigured("expected QUEUES in TASKS, which the workers receive from, but the list is empty")
 
     def enqueue(self, task: Any, args: Sequence[object], kwargs: Mapping[str, object]) -> Any:
-        """Writes the task to the outbox: in the open transaction, or else in one of its own."""
+        """Writes the task to the outbox: in the open transaction, or else in one of its own.
+
+        Raises RuntimeError if only another database has an open transaction, whose rollback the task would outlive.
+        """
         self.validate_task(task)
+        require_no_other_transaction(connections[database()])
         now = timezone.now()
         result = self._result(task, uuid.uuid4().hex, now, args, kwargs)
         fields = {"id": result.id, "task": task.module_path, "args": result.args, "kwargs": result.kwargs}
         # As bytes, because Django's tasks are JSON whatever codec the client has.
-        body, content_type = _bodies.encode({**fields, "priority": task.priority, "enqueued_at": now})
+        body, content_type = _bodies.encode({**fields, "priority": task.priority, "enqueued_at": now, "backend": self.alias})
         # Without USE_TZ it is naive, and in the process's time zone.
         available_at = None if task.run_after is None else task.run_after.astimezone()
         with transaction.atomic(using=database()):
@@ -99,7 +104,7 @@ class TaskBackend(_BaseTaskBackend):
             finished_at=None,
             args=args,
             kwargs=kwargs,
-            backend=self.alias,
+            backend=task.backend,
             errors=[],
             worker_ids=[],
         )
@@ -119,7 +124,10 @@ class TaskBackend(_BaseTaskBackend):
         # An ImportError is a retry: during a deployment, another worker may have the task already.
         if not isinstance(task := import_string(path), _base.Task):
             raise PermanentError("DECODE", f"expected a task at {path}, but it is a {type(task).__name__}")
-        return self._result(task.using(backend=self.alias, queue_name=message.queue, priority=priority), *fields)
+        # Backends that share a queue have the same options, so any of their workers may run it.
+        sharing = [alias for alias, entry in settings.TASKS.items() if message.queue in entry.get("QUEUES", ["default"])]
+        backend = sent["backend"] if sent.get("backend") in sharing else self.alias
+        return self._result(task.using(backend=backend, queue_name=message.queue, priority=priority), *fields)
 
     def _handle(self, body: bytes, message: Task) -> bytes:
         result, now = self._received(body, message), timezone.now()

@@ -4,7 +4,7 @@ from django.db import migrations, models
 
 
 def fill_stock(apps: Any, schema_editor: Any) -> None:
-    apps.get_model("shop", "Stock").objects.create(item="mug", free=1_000_000)
+    apps.get_model("shop", "Stock").objects.using(schema_editor.connection.alias).create(item="mug", free=1_000_000)
 
 
 class Migration(migrations.Migration):
