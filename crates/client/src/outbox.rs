@@ -20,15 +20,16 @@ mod postgres;
 use prost::Message as _;
 use ticketrail_proto::v1;
 
+pub(crate) use self::change::take_row;
 #[doc(hidden)]
-pub use self::change::Change;
+pub use self::change::{Change, add_row_header};
 #[cfg(feature = "postgres")]
 pub use self::postgres::install;
 use crate::hook::{self, Operation, Outgoing, Via};
 use crate::saga::SagaPart;
 use crate::{Client, Commit, Error, NewEvent, NewMessage, TaskError};
 
-/// The SQL that creates the outbox, for your own migrations. It is what `rail outbox install --print` prints.
+/// The SQL that creates, upgrades or repairs the outbox, for your own migrations. It is what `rail outbox install --print` prints.
 pub const SCHEMA: &str = include_str!("outbox/schema.sql");
 
 /// An error of a database driver.

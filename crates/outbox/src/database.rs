@@ -171,36 +171,38 @@ async fn shards(transaction: &Transaction<'_>) -> Result<i32, Error> {
     Ok(transaction.one("SELECT ticketrail_outbox_shards()", &[]).await?.try_get(0)?)
 }
 
+/// Whether `ticketrail_outbox` is a table with the columns that it should have.
+async fn check_table(transaction: &Transaction<'_>) -> Result<(), Error> {
+    let sql = "SELECT class.relkind::text, ARRAY(SELECT name FROM unnest($1::text[]) AS name WHERE NOT EXISTS \
+               (SELECT FROM pg_attribute WHERE attrelid = class.oid AND attname = name AND attnum > 0 AND NOT attisdropped)) \
+               FROM pg_class AS class WHERE class.oid = to_regclass('ticketrail_outbox')";
+    let found = transaction.query(sql, &[(&&COLUMNS[..], Type::TEXT_ARRAY)]).await?;
+    let row = found.first().ok_or(Error::NotInstalled)?;
+    let (kind, lacking): (String, Vec<String>) = (row.try_get(0)?, row.try_get(1)?);
+    let found = match kind.as_str() {
+        "r" | "p" if lacking.is_empty() => return Ok(()),
+        "r" | "p" if lacking.len() == COLUMNS.len() => "ticketrail_outbox has none of its columns".to_owned(),
+        "r" | "p" => format!("the table ticketrail_outbox lacks the column {}", lacking.join(", ")),
+        _ => "ticketrail_outbox is no table".to_owned(),
+    };
+    Err(Error::Foreign { found })
+}
+
 /// Whether the tables are as they should be, and the role has these rights on the outbox and on its home.
 async fn check(transaction: &Transaction<'_>, rights: &[&str], on_home: &[&str]) -> Result<(), Error> {
-    let sql = "SELECT current_user::text, class.relkind::text, \
-               ARRAY(SELECT name FROM unnest($1::text[]) AS name WHERE NOT EXISTS (SELECT FROM pg_attribute \
-               WHERE attrelid = class.oid AND attname = name AND attnum > 0 AND NOT attisdropped)), \
-               to_regprocedure('ticketrail_outbox_shards()') IS NULL, home IS NULL, \
-               ARRAY(SELECT wanted FROM unnest($2::text[]) AS wanted WHERE NOT has_table_privilege(class.oid, wanted)), \
-               ARRAY(SELECT wanted FROM unnest($3::text[]) AS wanted WHERE NOT has_table_privilege(home, wanted)) \
-               FROM pg_class AS class, to_regclass('ticketrail_outbox_home') AS home \
-               WHERE class.oid = to_regclass('ticketrail_outbox')";
-    let names = Type::TEXT_ARRAY;
-    let found =
-        transaction.query(sql, &[(&&COLUMNS[..], names.clone()), (&rights, names.clone()), (&on_home, names)]).await?;
-    let row = found.first().ok_or(Error::NotInstalled)?;
-    let (role, kind, columns): (String, String, Vec<String>) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
-    let (no_function, no_home): (bool, bool) = (row.try_get(3)?, row.try_get(4)?);
-    let found = match kind.as_str() {
-        "r" | "p" if columns.len() == COLUMNS.len() => Some("ticketrail_outbox has none of its columns".to_owned()),
-        "r" | "p" if !columns.is_empty() => {
-            Some(format!("the table ticketrail_outbox lacks the column {}", columns.join(", ")))
+    check_table(transaction).await?;
+    let sql = "SELECT current_user::text, to_regprocedure('ticketrail_outbox_shards()') IS NULL, home IS NULL, \
+               ARRAY(SELECT wanted FROM unnest($1::text[]) AS wanted WHERE NOT has_table_privilege(outbox, wanted)), \
+               ARRAY(SELECT wanted FROM unnest($2::text[]) AS wanted WHERE NOT has_table_privilege(home, wanted)) \
+               FROM to_regclass('ticketrail_outbox') AS outbox, to_regclass('ticketrail_outbox_home') AS home";
+    let row = transaction.one(sql, &[(&rights, Type::TEXT_ARRAY), (&on_home, Type::TEXT_ARRAY)]).await?;
+    let role: String = row.try_get(0)?;
+    for (index, part) in [(1, "the function ticketrail_outbox_shards"), (2, "the table ticketrail_outbox_home")] {
+        if row.try_get(index)? {
+            return Err(Error::Foreign { found: format!("{part} is missing") });
         }
-        "r" | "p" if no_function => Some("the function ticketrail_outbox_shards is missing".to_owned()),
-        "r" | "p" if no_home => Some("the table ticketrail_outbox_home is missing".to_owned()),
-        "r" | "p" => None,
-        _ => Some("ticketrail_outbox is no table".to_owned()),
-    };
-    if let Some(found) = found {
-        return Err(Error::Foreign { found });
     }
-    for (index, table) in [(5, "ticketrail_outbox"), (6, "ticketrail_outbox_home")] {
+    for (index, table) in [(3, "ticketrail_outbox"), (4, "ticketrail_outbox_home")] {
         let lacking: Vec<String> = row.try_get(index)?;
         if !lacking.is_empty() {
             return Err(Error::Denied { role, right: lacking.join(", "), table });

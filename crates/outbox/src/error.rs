@@ -30,7 +30,7 @@ pub enum Error {
     /// There is a table of this name, but not as [`schema`](crate::schema) makes it.
     #[error(
         "expected the outbox that `rail outbox install` creates, but {found}; if that is another program's table, rename \
-         it, or let `search_path` name another schema; if not, take what is missing from `rail outbox install --print`"
+         it, or let `search_path` name another schema; if not, run `rail outbox install`, whose `--print` also shows the columns"
     )]
     Foreign {
         /// What is different.

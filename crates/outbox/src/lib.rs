@@ -8,7 +8,7 @@
 //! - **Each committed row arrives, and none of a transaction that was rolled back.** Each pass reads all rows that
 //!   wait, from the first one on. It remembers no position, since a transaction that commits late has drawn its ids
 //!   early.
-//! - **In order within an aggregate.** A trigger locks the aggregate before it draws an id. If a queue refuses a row,
+//! - **In order within an aggregate.** At a commit, a trigger locks the aggregate and settles the ids. If a queue refuses a row,
 //!   no later row goes there in the same pass.
 //! - **Once.** One relay works at a time, as the holder of a singleton. One commit is on its way at a time, and its
 //!   rows stand in the singleton's note, which is stored in the same step. So after any crash, the next holder knows
@@ -75,6 +75,16 @@ pub enum Installed {
         /// The number of shards.
         shards: i32,
     },
+    /// They were those of an earlier release, and are upgraded.
+    Upgraded {
+        /// The number of shards.
+        shards: i32,
+    },
+    /// They are those of an earlier release, and this role may not upgrade them. They keep working.
+    Outdated {
+        /// The number of shards.
+        shards: i32,
+    },
     /// They were there, and have another number of shards now.
     Divided {
         /// The number of shards before.
@@ -112,7 +122,7 @@ impl Outbox {
         Ok(Self { conninfo: self.conninfo.environment(variable)? })
     }
 
-    /// Creates the tables, unless they are there; `None`: with one shard. If they are there with another number of shards, this
+    /// Creates the tables, or what they lack; `None`: with one shard. If they are there with another number of shards, this
     /// changes it, for which no relay may work. Their order stays: the rows that wait go to their new shards.
     ///
     /// # Errors

@@ -25,6 +25,9 @@ use crate::{Error, Home, note};
 /// The pause before the next turn after a failure. It doubles each time, up to the cap.
 const BACKOFF: Duration = Duration::from_millis(250);
 const BACKOFF_CAP: Duration = Duration::from_secs(5);
+/// What a relay says of the table of an earlier release.
+const OUTDATED: &str = "the table ticketrail_outbox is that of an earlier release, whose locks can make writers deadlock; \
+                        run `rail outbox install` as its owner";
 /// How long the commit on its way may take after the relay was asked to stop. The next holder finds out what became of
 /// it.
 const DRAIN: Duration = Duration::from_secs(10);
@@ -216,7 +219,14 @@ impl Relay {
     async fn shards(&self, mut stopped: watch::Receiver<bool>) -> Result<Option<i16>, Error> {
         let (mut backoff, mut said) = (BACKOFF, Said::default());
         loop {
-            let asked = async { Database::open(&self.conninfo).await?.check(&[]).await };
+            let asked = async {
+                let database = Database::open(&self.conninfo).await?;
+                let shards = database.check(&[]).await?;
+                if !database.is_current().await? {
+                    (self.report)(OUTDATED);
+                }
+                Ok::<_, Error>(shards)
+            };
             let asked = tokio::select! {
                 asked = asked => asked,
                 () = is_true(&mut stopped) => return Ok(None),

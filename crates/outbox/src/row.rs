@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::time::{Duration, SystemTime};
 
-use ticketrail_client::outbox::Change;
+use ticketrail_client::outbox::{Change, add_row_header};
 use ticketrail_client::{Commit, NewEvent, NewMessage};
 
 use crate::Error;
@@ -15,6 +15,9 @@ const EVENT_ID: &str = "event-id";
 
 /// The header of a row that a lost cluster may have had. A saga that it starts is marked.
 pub(crate) const RESENT: &str = "ticketrail-resent";
+
+/// The most bytes of the header that names the row.
+const ROW_HEADER_BYTES: usize = 256;
 
 /// The largest body that is read, in bytes: a request to the server has no room for more.
 const LARGEST: usize = 16 << 20;
@@ -134,7 +137,7 @@ impl Row {
             [text(7, "tags")?, text(8, "headers")?].map(|json| json.unwrap_or_else(|| "{}".to_owned()));
         // A body is bytes, so it goes out as it is.
         let body = row.try_get::<_, Option<Vec<u8>>>(9)?.unwrap_or_default();
-        let names = aggregate.len() + kind.len() + content_type.len() + EVENT_ID.len() + 36;
+        let names = aggregate.len() + kind.len() + content_type.len() + EVENT_ID.len() + 36 + ROW_HEADER_BYTES;
         let body_bytes = usize::try_from(row.try_get::<_, i32>(12)?).unwrap_or_default();
         if body_bytes > LARGEST {
             flaw = Some(format!("body: expected at most {LARGEST} bytes, but got {body_bytes}"));
@@ -159,12 +162,13 @@ impl Row {
                 None => change,
             });
             let (content, wrong) = match change {
-                Ok(change) => (Content::Change(Box::new(change)), None),
+                Ok(change) => (Content::Change(Box::new(change.of_row(&uuid(event_id)))), None),
                 Err(wrong) => (Content::Message(NewMessage::default()), Some(format!("body_bytes: {wrong}"))),
             };
             return Ok(Self { key, to, aggregate, bytes, flaw: flaw.or(wrong), content });
         }
         headers.insert(EVENT_ID.to_owned(), uuid(event_id));
+        add_row_header(&mut headers, &uuid(event_id), topic.as_deref().or(queue.as_deref()).unwrap_or_default());
         let (priority, available_at): (Option<i16>, Option<SystemTime>) = (row.try_get(10)?, row.try_get(11)?);
         let (to, content) = match topic {
             Some(topic) => {

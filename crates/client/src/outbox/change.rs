@@ -1,5 +1,6 @@
 //! The change in a row: a commit with one part. The SDKs write it, and the relay reads it.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,8 +9,32 @@ use ticketrail_proto::v1;
 use ticketrail_proto::v1::new_message::Available;
 use ticketrail_proto::v1::saga_part::Change as SagaChange;
 
+use super::limits;
 use crate::hook::Operation;
 use crate::{Commit, wire};
+
+/// The header by which a processed marker knows a row that is sent twice: the row's UUID, a space, and its queue or topic.
+const ROW_HEADER: &str = "ticketrail-row";
+
+/// Names the row in the `headers` of what it sends to `destination`, unless they are full. Only the relay needs this.
+pub fn add_row_header(headers: &mut BTreeMap<String, String>, uuid: &str, destination: &str) {
+    headers.insert(ROW_HEADER.to_owned(), format!("{uuid} {destination}"));
+    if headers.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>() > limits::HEADERS {
+        headers.remove(ROW_HEADER);
+    }
+}
+
+/// Removes that header, so that no handler passes it on, and returns the UUID. `None`: the row has not sent the message itself, as with
+/// a copy in another queue, or a replay.
+pub(crate) fn take_row(message: &mut v1::Message) -> Option<String> {
+    let header = message.headers.remove(ROW_HEADER)?;
+    let (uuid, destination) = header.split_once(' ')?;
+    let is_its_own = match &message.event {
+        Some(event) => destination == event.topic && !event.replayed,
+        None => destination == message.queue,
+    };
+    is_its_own.then(|| uuid.to_owned())
+}
 
 /// What a change of a saga does, and to which. `None`: the outbox does not take it.
 pub(super) fn of_saga(part: &v1::SagaPart) -> Option<(Operation, &v1::SagaKey)> {
@@ -105,6 +130,17 @@ impl Change {
         self
     }
 
+    /// Names its row in the headers of a message or an event.
+    #[must_use]
+    pub fn of_row(mut self, uuid: &str) -> Self {
+        let messages =
+            self.0.enqueue.iter_mut().filter_map(|part| Some((&mut part.message.as_mut()?.headers, &part.queue)));
+        let events =
+            self.0.publish.iter_mut().filter_map(|part| Some((&mut part.event.as_mut()?.headers, &part.topic)));
+        messages.chain(events).for_each(|(headers, destination)| add_row_header(headers, uuid, destination));
+        self
+    }
+
     /// Adds it to a commit.
     pub fn add_to(&self, commit: Commit) -> Commit {
         commit.with_parts_of(self.0.clone())
@@ -114,6 +150,29 @@ impl Change {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_what_a_row_has_sent_itself_names_that_row() {
+        let event = |replayed| Some(v1::EventHeader { topic: "orders".into(), replayed, ..Default::default() });
+        for (queue, event, is_named) in [
+            ("orders", None, true),
+            ("other", None, false),
+            ("other", event(false), true),
+            ("orders", event(true), false),
+        ] {
+            let mut message = v1::Message { queue: queue.into(), event, ..Default::default() };
+            add_row_header(&mut message.headers, "u-1", "orders");
+            assert_eq!(take_row(&mut message).as_deref(), is_named.then_some("u-1"), "{message:?}");
+            assert!(message.headers.is_empty());
+        }
+    }
+
+    #[test]
+    fn full_headers_stay_as_they_are() {
+        let mut headers = BTreeMap::from([("a".to_owned(), "x".repeat(limits::HEADERS - 1))]);
+        add_row_header(&mut headers, "u-1", "orders");
+        assert_eq!(headers.len(), 1);
+    }
 
     #[test]
     fn a_delay_and_a_time_to_live_count_from_the_write() {

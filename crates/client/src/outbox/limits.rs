@@ -14,7 +14,7 @@ use crate::{Code, Error, Reason, Refusal, retry, wire};
 /// The default limit of a body, and the limit of an input, in bytes.
 pub(super) const BODY: usize = 1 << 20;
 const OUTPUT: usize = 64 << 10;
-const HEADERS: usize = 16 << 10;
+pub(super) const HEADERS: usize = 16 << 10;
 const TEXT: usize = 512;
 const FIELD: usize = 256;
 const NAME: usize = 200;

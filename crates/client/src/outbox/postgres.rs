@@ -6,21 +6,18 @@ use tokio_postgres::types::{ToSql, Type};
 use super::{DatabaseError, Row, SCHEMA, Transaction};
 use crate::saga::{self, PostgresInbox};
 
-/// Creates the outbox and the inbox, unless they exist.
+/// Creates the inbox and the outbox, or what they lack.
 ///
 /// # Errors
 /// If the database refuses it.
 pub async fn install(database: &mut impl GenericClient) -> Result<(), tokio_postgres::Error> {
-    let transaction = database.transaction().await?;
-    // Two programs that do this at one time do it one after the other.
-    let locks = "SELECT pg_advisory_xact_lock(hashtext('ticketrail_outbox')); SELECT pg_advisory_xact_lock(hashtext('ticketrail_inbox'))";
-    transaction.batch_execute(locks).await?;
-    let found = transaction.query_typed_one("SELECT to_regclass('ticketrail_outbox') IS NULL", &[]).await?;
-    if found.try_get(0)? {
-        transaction.batch_execute(SCHEMA).await?;
+    // A transaction for each, since a running handler may hold a lock on one table and wait for the other.
+    for schema in [PostgresInbox::SCHEMA, SCHEMA] {
+        let transaction = database.transaction().await?;
+        transaction.batch_execute(schema).await?;
+        transaction.commit().await?;
     }
-    transaction.batch_execute(PostgresInbox::SCHEMA).await?;
-    transaction.commit().await
+    Ok(())
 }
 
 async fn insert(client: &tokio_postgres::Client, row: Row) -> Result<(), DatabaseError> {
@@ -30,6 +27,8 @@ async fn insert(client: &tokio_postgres::Client, row: Row) -> Result<(), Databas
         (&row.operation, Type::TEXT),
         (&row.change, Type::BYTEA),
     ];
+    // The driver does not see a `COMMIT` or a `ROLLBACK` that was sent as SQL. After one, this fails.
+    client.batch_execute("SAVEPOINT ticketrail_outbox; RELEASE ticketrail_outbox").await?;
     // It prepares no statement, so it works through a pooler.
     client.execute_typed(Row::INSERT, &values).await?;
     Ok(())

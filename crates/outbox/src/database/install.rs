@@ -1,34 +1,52 @@
-//! Creates the tables, and changes the number of shards.
+//! Creates, upgrades and repairs the tables, and changes the number of shards.
 
 use super::home::nobody_works;
-use super::{Database, check, shard_among};
+use super::{Database, check, check_table, shard_among};
 use crate::session::Transaction;
 use crate::{Error, Installed};
 
 impl Database {
-    /// Creates the tables, unless they are there. If they have another number of shards than `shards`, this changes it.
+    /// Creates what is missing. If the tables have another number of shards than `shards`, this changes it.
     pub(crate) async fn install(&self, schema: &str, shards: Option<u8>) -> Result<Installed, Error> {
         // Two programs that do this at one time do it one after the other.
         let mut transaction = self.session.begin("SELECT pg_advisory_xact_lock(hashtext('ticketrail_outbox'))").await?;
-        let done = match check(&transaction, &[], &[]).await {
-            Ok(()) => {
-                let found = super::shards(&transaction).await?;
-                match shards.map(i32::from).filter(|wanted| *wanted != found) {
-                    Some(wanted) => {
-                        divide(&mut transaction, wanted).await?;
-                        Installed::Divided { before: found }
-                    }
-                    None => Installed::Already { shards: found },
-                }
-            }
-            Err(Error::NotInstalled) => {
-                transaction.run(schema).await?;
-                Installed::New
-            }
+        let is_new = match check_table(&transaction).await {
+            Ok(()) => false,
+            Err(Error::NotInstalled) => true,
             Err(error) => return Err(error),
+        };
+        let was_current = is_current(&transaction).await?;
+        // An upgrade waits for the transactions that write to the table.
+        transaction.be_patient();
+        transaction.run(schema).await?;
+        check(&transaction, &[], &[]).await?;
+        let found = super::shards(&transaction).await?;
+        let wanted = shards.map(i32::from).filter(|wanted| *wanted != found);
+        if let Some(wanted) = wanted {
+            divide(&mut transaction, wanted).await?;
+        }
+        let done = match (is_new, wanted) {
+            (true, _) => Installed::New,
+            (false, Some(_)) => Installed::Divided { before: found },
+            (false, None) if was_current => Installed::Already { shards: found },
+            (false, None) if is_current(&transaction).await? => Installed::Upgraded { shards: found },
+            (false, None) => Installed::Outdated { shards: found },
         };
         transaction.commit().await.map(|()| done)
     }
+
+    /// Whether the table has the triggers of this version.
+    pub(crate) async fn is_current(&self) -> Result<bool, Error> {
+        let transaction = self.begin().await?;
+        let is_current = is_current(&transaction).await?;
+        transaction.commit().await.map(|()| is_current)
+    }
+}
+
+async fn is_current(transaction: &Transaction<'_>) -> Result<bool, Error> {
+    let sql = "SELECT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox') \
+               AND tgname = 'ticketrail_outbox_order')";
+    Ok(transaction.one(sql, &[]).await?.try_get(0)?)
 }
 
 /// Divides the outbox into another number of shards. An aggregate belongs to one shard, and so do its rows that wait: their order

@@ -53,11 +53,12 @@ async fn age(transaction: &Transaction<'_>, since: SystemTime) -> Result<Duratio
 }
 
 /// A purge leaves no trace, but it deletes the oldest rows first. So it has not reached `since` if an older row is left, or if the
-/// table has a row for every id that was ever drawn.
+/// table has a row for every id that was ever drawn, and not given up at a commit.
 async fn may_be_purged(transaction: &Transaction<'_>, since: SystemTime) -> Result<bool, Error> {
     let sql = "SELECT CASE WHEN EXISTS (SELECT FROM ticketrail_outbox WHERE published_at < $1) THEN false \
                WHEN has_sequence_privilege(ids, 'SELECT, USAGE') \
                THEN (SELECT count(*) FROM ticketrail_outbox) <> coalesce(pg_sequence_last_value(ids), 0) \
+               - coalesce(pg_sequence_last_value(to_regclass('ticketrail_outbox_renumbered')), 0) \
                ELSE true END FROM to_regclass('ticketrail_outbox_id') AS ids";
     Ok(transaction.one(sql, &[(&since, Type::TIMESTAMPTZ)]).await?.try_get(0)?)
 }

@@ -2,7 +2,9 @@
 
 mod hosting;
 mod keys;
+mod locks;
 mod resend;
+mod schema;
 mod shop;
 mod test_node;
 
@@ -38,26 +40,20 @@ async fn a_transaction_that_commits_late_is_not_left_out_and_one_that_is_rolled_
     let published = "SELECT count(*) FROM ticketrail_outbox WHERE published_at IS NOT NULL";
     until_async("the later row is published", async || shop.number(published).await == 1).await;
 
-    // A second transaction about the order waits for the first one, so that their ids are in the order of their
-    // commits.
-    let second = shop.database.connect().await;
-    let second = tokio::spawn(async move {
-        let begin = "BEGIN ISOLATION LEVEL REPEATABLE READ";
-        second.batch_execute(begin).await.expect("a transaction");
-        second.execute(ROW, &[&"orders", &"o-1", &"drawn last"]).await.expect("a row");
-        second.batch_execute("COMMIT").await.expect("committed");
-    });
-    let waits = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND wait_event = 'advisory'";
-    until_async("the second transaction waits", async || shop.number(waits).await == 1).await;
-    undone.rollback().await.expect("rolled back");
-    late.commit().await.expect("committed");
-    second.await.expect("joined");
-    shop.all_is_published().await;
-    let arrived = shop.drain("orders").await;
-    let expected = [("o-1", vec!["drawn first", "drawn last"]), ("o-3", vec!["committed first"])];
-    assert_eq!(by_aggregate(&arrived), expected.into());
+    // A second transaction about the order commits first, and its row stays in the table, so that only the ids give the order.
     let said = relay.stop();
     assert!(said.contains("outbox: works under epoch 1"), "{said}");
+    let second = shop.database.connect().await;
+    second.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ").await.expect("a transaction");
+    second.execute(ROW, &[&"orders", &"o-1", &"drawn last"]).await.expect("a row");
+    second.batch_execute("COMMIT").await.expect("committed");
+    undone.rollback().await.expect("rolled back");
+    late.commit().await.expect("committed");
+    let _relay = shop.relay("1s", &[]);
+    shop.all_is_published().await;
+    let arrived = shop.drain("orders").await;
+    let expected = [("o-1", vec!["drawn last", "drawn first"]), ("o-3", vec!["committed first"])];
+    assert_eq!(by_aggregate(&arrived), expected.into());
 }
 
 #[tokio::test]

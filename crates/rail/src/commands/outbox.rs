@@ -139,6 +139,11 @@ pub(crate) async fn run(args: OutboxArgs, format: Format) -> Result<Exit, Failur
                 Installed::Already { shards } => {
                     format!("table ticketrail_outbox already exists, with shards: {shards}")
                 }
+                Installed::Upgraded { shards } => format!("table ticketrail_outbox is upgraded, with shards: {shards}"),
+                Installed::Outdated { shards } => format!(
+                    "warning: table ticketrail_outbox, with shards: {shards}, is that of an earlier release, and this role may not \
+                     upgrade it; run this command as its owner"
+                ),
                 Installed::Divided { before } => {
                     let now = shards.unwrap_or(1);
                     format!(

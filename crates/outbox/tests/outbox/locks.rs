@@ -1,0 +1,118 @@
+//! The locks that a transaction takes at its commit: they order its rows, and make no transaction fail.
+
+use ticketrail_poll::until_async;
+use ticketrail_postgres::Database;
+use tokio_postgres::Client;
+
+const WAITING: &str = "SELECT count(*) FROM pg_locks WHERE NOT granted";
+
+/// A database with an outbox, an order, and lines that are checked at the commit, as all of Django's foreign keys are.
+async fn open() -> (Database, [Client; 3]) {
+    let database = Database::start().await;
+    let clients = [database.connect().await, database.connect().await, database.connect().await];
+    run(&clients[0], ticketrail_client::outbox::SCHEMA).await;
+    let tables = "CREATE TABLE orders (id int PRIMARY KEY); INSERT INTO orders VALUES (1); \
+                  CREATE TABLE lines (of_order int REFERENCES orders DEFERRABLE INITIALLY DEFERRED)";
+    run(&clients[0], tables).await;
+    (database, clients)
+}
+
+async fn run(client: &Client, sql: &str) {
+    client.batch_execute(sql).await.unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+}
+
+async fn count(client: &Client, sql: &str) -> i64 {
+    client.query_one(sql, &[]).await.expect("a number").get(0)
+}
+
+/// `aggregate` is SQL.
+fn send(aggregate: &str, body: &str) -> String {
+    format!("INSERT INTO ticketrail_outbox (queue, aggregate, body) VALUES ('orders', {aggregate}, '{body}');")
+}
+
+async fn bodies(client: &Client) -> String {
+    let sql = "SELECT string_agg(body, ' ' ORDER BY id) FROM ticketrail_outbox";
+    client.query_one(sql, &[]).await.expect("bodies").get(0)
+}
+
+#[tokio::test]
+async fn rows_follow_the_commits_and_keep_their_order_within_a_transaction() {
+    let (_database, [first, second, look]) = open().await;
+    run(&first, &["BEGIN;", &send("'a'", "1"), &send("NULL", "2")].concat()).await;
+    run(&second, &["BEGIN;", &send("'b'", "x")].concat()).await;
+    run(&first, &["SAVEPOINT s;", &send("'c'", "never"), "ROLLBACK TO s;", &send("'b'", "3")].concat()).await;
+    // As Django's tests and some imports do. It must not take the locks early.
+    run(&first, "SET CONSTRAINTS ALL IMMEDIATE; UPDATE ticketrail_outbox SET type = 'changed'").await;
+    run(&second, &[&send("'a'", "y"), "COMMIT"].concat()).await;
+    run(&first, "COMMIT").await;
+    assert_eq!(bodies(&look).await, "x y 1 2 3");
+}
+
+#[tokio::test]
+async fn a_commit_waits_for_one_of_the_same_aggregate_that_has_its_ids() {
+    let (_database, [first, second, look]) = open().await;
+    // A cursor `WITH HOLD` runs its query after all deferred triggers, so the first commit stops there.
+    run(&look, "SELECT pg_advisory_lock(7)").await;
+    run(&second, &["BEGIN;", &send("'a'", "second")].concat()).await;
+    let stop = "DECLARE stop CURSOR WITH HOLD FOR SELECT pg_advisory_xact_lock(7)";
+    run(&first, &["BEGIN;", &send("'a'", "first"), stop].concat()).await;
+    let waiting = |number| {
+        until_async("a commit waits", {
+            let look = &look;
+            async move || count(look, WAITING).await == number
+        })
+    };
+    let then = async {
+        waiting(1).await;
+        tokio::join!(run(&second, "COMMIT"), async {
+            waiting(2).await;
+            run(&look, "SELECT pg_advisory_unlock(7)").await;
+        });
+    };
+    tokio::join!(run(&first, "COMMIT"), then);
+    assert_eq!(bodies(&look).await, "first second");
+}
+
+#[tokio::test]
+async fn a_deferred_check_that_waits_for_another_writer_is_no_deadlock() {
+    let (_database, [first, second, look]) = open().await;
+    run(&second, "BEGIN; SELECT FROM orders FOR UPDATE").await;
+    run(&first, &["BEGIN;", &send("'a'", "line"), "INSERT INTO lines VALUES (1)"].concat()).await;
+    tokio::join!(run(&first, "COMMIT"), async {
+        until_async("the check waits", async || count(&look, WAITING).await == 1).await;
+        run(&second, &[&send("'a'", "order"), "COMMIT"].concat()).await;
+    });
+    assert_eq!(bodies(&look).await, "order line");
+}
+
+#[tokio::test]
+async fn serializable_writers_do_not_conflict_through_the_outbox() {
+    let (_database, clients) = open().await;
+    for round in 0..8 {
+        for client in &clients {
+            run(client, &["BEGIN ISOLATION LEVEL SERIALIZABLE;", &send("'a'", &round.to_string())].concat()).await;
+        }
+        let [first, second, third] = clients.each_ref().map(|client| run(client, "COMMIT"));
+        tokio::join!(first, second, third);
+    }
+    assert_eq!(count(&clients[0], "SELECT count(*) FROM ticketrail_outbox").await, 24);
+}
+
+#[tokio::test]
+async fn two_transactions_may_write_more_aggregates_than_postgres_has_locks() {
+    let (_database, [first, second, look]) = open().await;
+    let all = |series: &str| {
+        format!(
+            "BEGIN; INSERT INTO ticketrail_outbox (queue, aggregate, body) SELECT 'mail', n, '' FROM generate_series({series}) n"
+        )
+    };
+    run(&first, &all("1, 20000")).await;
+    run(&second, &all("1000, 1, -1")).await;
+    tokio::join!(run(&first, "COMMIT"), run(&second, "COMMIT"));
+    let accounted = "SELECT pg_sequence_last_value('ticketrail_outbox_id') \
+                     - pg_sequence_last_value('ticketrail_outbox_renumbered')";
+    assert_eq!(
+        [count(&look, "SELECT count(*) FROM ticketrail_outbox").await, count(&look, accounted).await],
+        [21_000; 2]
+    );
+}

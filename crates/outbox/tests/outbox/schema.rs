@@ -1,0 +1,66 @@
+//! `rail outbox install` on a database that has some of the outbox already.
+
+use crate::shop::{ROW, Shop, by_aggregate};
+
+const RELEASED: &str = include_str!("../../../../cluster-tests/fixtures/schemas/outbox-0.3.0.sql");
+
+fn install(shop: &Shop, args: &[&str]) -> String {
+    String::from_utf8(shop.outbox(&[&["install"], args].concat()).stderr).expect("text")
+}
+
+#[tokio::test]
+async fn the_outbox_of_a_release_is_upgraded_in_its_own_schema_and_works_until_then() {
+    let shop = Shop::open("1").await;
+    shop.change("DROP SCHEMA public CASCADE; CREATE SCHEMA public").await;
+    shop.change(RELEASED).await;
+    shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect("a row");
+    let relay = shop.relay("1s", &[]);
+    relay.says("is that of an earlier release").await;
+    shop.all_is_published().await;
+    relay.stop();
+    shop.look.execute(ROW, &[&"orders", &"o-1", &"2"]).await.expect("a row");
+
+    let url = |options: &str| format!("{} options='{options}'", shop.database.config());
+    shop.change("CREATE ROLE app; GRANT ALL ON SCHEMA public TO app; GRANT INSERT ON ticketrail_outbox TO app").await;
+    let said = install(&shop, &["--database-url", &url("-c role=app")]);
+    assert!(said.contains("may not upgrade it"), "{said}");
+    shop.change("CREATE SCHEMA other").await;
+    let said = install(&shop, &["--database-url", &url("-c search_path=other,public")]);
+    assert!(said.contains("is upgraded"), "{said}");
+    assert_eq!(shop.number("SELECT count(*) FROM pg_class WHERE relnamespace = 'other'::regnamespace").await, 0);
+    let said = install(&shop, &["--database-url", &url("-c role=app")]);
+    assert!(said.contains("already exists"), "{said}");
+
+    shop.change("SET ROLE app").await;
+    shop.look.execute(ROW, &[&"orders", &"o-1", &"3"]).await.expect("a row, with only the right to insert");
+    shop.change("RESET ROLE").await;
+    let _relay = shop.relay("1s", &[]);
+    shop.all_is_published().await;
+    assert_eq!(by_aggregate(&shop.drain("orders").await), [("o-1", vec!["1", "2", "3"])].into());
+}
+
+#[tokio::test]
+async fn each_part_that_is_dropped_comes_back() {
+    let shop = Shop::open("1").await;
+    let parts = "SELECT (SELECT count(*) FROM pg_class WHERE starts_with(relname, 'ticketrail')) \
+                 + (SELECT count(*) FROM pg_proc WHERE starts_with(proname, 'ticketrail')) \
+                 + (SELECT count(*) FROM pg_trigger WHERE starts_with(tgname, 'ticketrail'))";
+    let all = shop.number(parts).await;
+    for part in [
+        "TABLE ticketrail_outbox",
+        "TABLE ticketrail_outbox_home",
+        "SEQUENCE ticketrail_outbox_id",
+        "SEQUENCE ticketrail_outbox_renumbered",
+        "INDEX ticketrail_outbox_waiting",
+        "FUNCTION ticketrail_outbox_shards",
+        "FUNCTION ticketrail_outbox_insert CASCADE",
+        "FUNCTION ticketrail_outbox_commit CASCADE",
+        "TRIGGER ticketrail_outbox_defer ON ticketrail_outbox",
+    ] {
+        shop.change(&format!("DROP {part}")).await;
+        install(&shop, &[]);
+        assert_eq!(shop.number(parts).await, all, "{part}");
+        shop.look.execute(ROW, &[&"orders", &"o-1", &part]).await.expect(part);
+    }
+    assert_eq!(shop.number("SELECT count(*) FROM ticketrail_outbox").await, 9);
+}
