@@ -19,9 +19,9 @@ use crate::message::Message;
 use crate::method::unary;
 use crate::position::Position;
 use crate::queue::{Calling, WAIT_DEFAULT};
-use crate::saga::SagaDelivery;
+use crate::saga::{SagaDelivery, SagaTimes};
 use crate::settle::{self, Settled, Settlement};
-use crate::{Client, Error, Queue, retry, wire};
+use crate::{Client, Error, Queue, outbox, retry, wire};
 
 /// A receive; set its options, then await it.
 ///
@@ -230,6 +230,9 @@ pub struct Delivery {
     /// The progress that an earlier attempt has reported; empty: none.
     pub progress: Bytes,
     first_enqueued_at: Option<SystemTime>,
+    pub(crate) saga_times: SagaTimes,
+    /// The UUID of the outbox's row that has sent it to this queue.
+    pub(crate) outbox_row: Option<String>,
     own_limits_only: bool,
     client: Client,
     /// The delivery's place in the consumer that received it. `None`: it did not come from a consumer, and is settled by a
@@ -240,8 +243,9 @@ pub struct Delivery {
 
 impl Delivery {
     /// A delivery whose lease counts from `from`.
-    pub(crate) fn from_wire(client: &Client, delivery: v1::Delivery, from: Instant) -> Self {
+    pub(crate) fn from_wire(client: &Client, mut delivery: v1::Delivery, from: Instant) -> Self {
         let remaining = delivery.lease_remaining.and_then(wire::duration).unwrap_or_default();
+        let outbox_row = delivery.message.as_mut().and_then(outbox::take_row);
         let event = delivery.message.as_ref().and_then(|message| message.event.as_ref());
         Self {
             event_sequence: event.map(|event| event.sequence).filter(|sequence| *sequence != 0),
@@ -250,7 +254,9 @@ impl Delivery {
             token: delivery.lease_token,
             receive_count: delivery.receive_count,
             failures: delivery.failures,
+            saga_times: delivery.saga.as_ref().map(SagaTimes::from_wire).unwrap_or_default(),
             saga: delivery.saga.map(SagaDelivery::from_wire),
+            outbox_row,
             limited: delivery.limited,
             progress: delivery.progress,
             first_enqueued_at: delivery.first_enqueued_at.map(|at| wire::some_time(Some(at))),

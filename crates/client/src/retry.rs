@@ -397,7 +397,7 @@ impl Attempts {
 }
 
 /// A random number, good enough for jitter. The standard library seeds its hashers at random.
-fn random() -> u64 {
+pub(crate) fn random() -> u64 {
     RandomState::new().build_hasher().finish()
 }
 

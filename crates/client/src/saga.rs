@@ -41,6 +41,7 @@ pub mod inbox;
 mod info;
 mod items;
 mod list;
+mod owner;
 mod participant;
 mod preview;
 mod start;
@@ -60,6 +61,7 @@ pub use self::inbox::{FileInbox, Inbox, MemoryInbox};
 pub use self::info::{GetCall, Phase, SagaEvent, SagaInfo, StepState, StepStatus};
 pub use self::items::{Item, ItemPage, ItemsCall};
 pub use self::list::{ListCall, SagaPage};
+pub(crate) use self::owner::SagaTimes;
 pub use self::participant::Participant;
 pub use self::preview::StepPreview;
 pub(crate) use self::start::check_format as check_start_format;
@@ -119,6 +121,12 @@ pub struct SagaKey {
 }
 
 impl SagaKey {
+    /// A key of one of its steps in an inbox. `kind` says which.
+    fn of_step(&self, step: &str, kind: &str) -> String {
+        let Self { namespace, definition, id } = self;
+        format!("{namespace}|{definition}|{step}|{kind}|{id}")
+    }
+
     pub(crate) fn from_wire(key: Option<v1::SagaKey>) -> Self {
         let v1::SagaKey { namespace, definition, id } = key.unwrap_or_default();
         Self { namespace, definition, id }
@@ -153,12 +161,11 @@ impl SagaDelivery {
     }
 
     pub(crate) fn key(&self, direction: &str) -> String {
-        let SagaKey { namespace, definition, id } = &self.saga;
-        format!("{namespace}|{definition}|{}|{direction}|{id}", self.step)
+        self.saga.of_step(&self.step, direction)
     }
 
     pub(crate) fn from_wire(work: v1::SagaDelivery) -> Self {
-        let v1::SagaDelivery { saga, step, undo, idempotency_key, outputs } = work;
+        let v1::SagaDelivery { saga, step, undo, idempotency_key, outputs, .. } = work;
         Self { saga: SagaKey::from_wire(saga), step, undo, idempotency_key, outputs }
     }
 }

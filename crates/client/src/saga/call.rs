@@ -26,7 +26,7 @@ pub struct Call {
     /// Whether the step is to be undone.
     pub undo: bool,
     /// The same for each attempt, and different for a step and its undo. Pass it to the other side, so that it recognises
-    /// repeats.
+    /// repeats. A later saga with the same id gets other keys, for as long as the inbox remembers the earlier one.
     pub idempotency_key: String,
     /// In an undo: the idempotency key of the call that is undone. In a call: its own.
     pub forward_key: String,
@@ -62,6 +62,11 @@ impl Call {
             client: client.clone(),
             context,
         }
+    }
+
+    /// A key of its step in the inbox. `kind` says which.
+    pub(super) fn key(&self, kind: &str) -> String {
+        self.saga.of_step(&self.step, kind)
     }
 
     /// The index of the item, if this is an inner step of a [`Step::each`](super::Step::each). The handler then gets the item

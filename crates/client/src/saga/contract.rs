@@ -4,7 +4,8 @@
 //! - The undo of a step that was never called succeeds, and is recorded, so that a late call is refused.
 //! - The undo of a call that did not end finds out what became of it, or waits until it cannot have an effect any more.
 
-use std::time::{Duration, Instant};
+use std::ops::ControlFlow;
+use std::time::{Duration, Instant, SystemTime};
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -13,6 +14,7 @@ use ticketrail_proto::v1::settlement::Verdict;
 
 use super::call::{Ask, Call, Handling};
 use super::inbox::{self, Begun, Inbox, InboxError, ToUndo};
+use super::owner;
 use crate::worker::OUTPUT;
 use crate::{Output, TaskError, retry};
 
@@ -28,11 +30,11 @@ pub(super) async fn step(
     mut call: Call,
     handler: impl FnOnce(Call) -> Handling,
 ) -> Result<Output, TaskError> {
-    let key = call.forward_key.clone();
     let receive_count = call.task.receive_count;
     // The time-out counts from before the record: an undo takes it for over when this time has passed since.
     let until = retry::now() + timeout;
-    let begun = inbox.change(&key, move |record, now| inbox::begin(record, receive_count, now)).await;
+    let begun = owner::change_own(inbox, &mut call, move |record, now| inbox::begin(record, receive_count, now)).await;
+    let key = call.forward_key.clone();
     let epoch = match begun.map_err(inbox_failed)? {
         Begun::Call { epoch } => epoch,
         Begun::Before { result } => return decode(&result),
@@ -66,22 +68,23 @@ pub(super) async fn step(
     }
 }
 
-/// Bars all further calls of a step, and finds out whether there is something to undo. `None`: there is nothing. The error says
-/// that this cannot be known yet.
+/// Bars all further calls of a step, and finds out whether there is something to undo. If there is nothing, it breaks with the
+/// result for the ack. The error says that this cannot be known yet.
 pub(super) async fn begin_undo(
     inbox: &impl Inbox,
     timeout: Duration,
     mut call: Call,
     ask: Option<Ask>,
-) -> Result<Option<Call>, TaskError> {
-    let key = call.forward_key.clone();
-    let receive_count = call.task.receive_count;
-    let begun = inbox.change(&key, move |record, now| inbox::begin_undo(record, receive_count, now)).await;
-    let (epoch, refused_for) = match begun.map_err(inbox_failed)? {
-        ToUndo::Nothing => return Ok(None),
+) -> Result<ControlFlow<Output, Call>, TaskError> {
+    let (receive_count, times) = (call.task.receive_count, call.context.saga_times());
+    let begin = move |record, now: SystemTime| {
+        inbox::begin_undo(inbox::or_pruned(record, times.started_at, now), receive_count, now + times.skipped)
+    };
+    let (epoch, refused_for) = match owner::change_own(inbox, &mut call, begin).await.map_err(inbox_failed)? {
+        ToUndo::Nothing => return first_result(inbox, &call, Output::default()).await.map(ControlFlow::Break),
         ToUndo::Call { epoch, result } => {
             let own_output = Some(decode(&result)?.bytes);
-            return Ok(Some(Call { epoch, own_output, ..call }));
+            return Ok(ControlFlow::Continue(Call { epoch, own_output, ..call }));
         }
         ToUndo::InDoubt { epoch, refused_for } => (epoch, refused_for),
     };
@@ -93,14 +96,14 @@ pub(super) async fn begin_undo(
         None => None,
     };
     match effect {
-        Some(true) => Ok(Some(Call { in_doubt: false, ..call })),
+        Some(true) => Ok(ControlFlow::Continue(Call { in_doubt: false, ..call })),
         Some(false) | None if !left.is_zero() => Err(TaskError::Retry {
             code: "CALL_OPEN".to_owned(),
             text: format!("expected the call to have ended, but it may still take effect for {left:?}"),
             delay: Some(left.max(LEAST)),
         }),
-        Some(false) => end_undo(inbox, &key).await.map(|()| None),
-        None => Ok(Some(call)),
+        Some(false) => end_undo(inbox, &call, Output::default()).await.map(ControlFlow::Break),
+        None => Ok(ControlFlow::Continue(call)),
     }
 }
 
@@ -110,9 +113,18 @@ pub(super) async fn is_undoing(inbox: &impl Inbox, key: &str) -> Result<bool, Ta
     inbox.change(key, inbox::is_undoing).await.map_err(inbox_failed)
 }
 
-/// Records that there is nothing more to undo.
-pub(super) async fn end_undo(inbox: &impl Inbox, key: &str) -> Result<(), TaskError> {
-    inbox.change(key, inbox::end_undo).await.map_err(inbox_failed)
+/// Records the result of an undo, and then that there is nothing more to undo. Returns the result for the ack.
+pub(super) async fn end_undo(inbox: &impl Inbox, call: &Call, output: Output) -> Result<Output, TaskError> {
+    let first = first_result(inbox, call, output).await?;
+    inbox.change(&call.forward_key, inbox::end_undo).await.map_err(inbox_failed)?;
+    Ok(first)
+}
+
+/// Stores the result of an undo under its own key, unless an earlier attempt has. Returns the one that is stored.
+async fn first_result(inbox: &impl Inbox, call: &Call, output: Output) -> Result<Output, TaskError> {
+    let result = encode(output)?;
+    let stored = inbox.change(&call.idempotency_key, move |record, now| inbox::succeed(record, result, now)).await;
+    decode(&stored.map_err(inbox_failed)?.unwrap_or_default())
 }
 
 /// Runs a handler, and drops it at `until`. If that is over already, because the process stood still, it does not begin.
@@ -129,6 +141,10 @@ pub(super) async fn limited<T>(until: Instant, handler: impl FnOnce() -> Handlin
 pub(super) fn inbox_failed(error: InboxError) -> TaskError {
     match error {
         InboxError::RolledBack => TaskError::retry("ROLLED_BACK", error),
+        #[cfg(feature = "postgres")]
+        InboxError::Store(cause) if inbox::postgres::is_serialization_failure(&*cause) => {
+            TaskError::retry_with_causes(inbox::postgres::SERIALIZATION_FAILURE, &*cause)
+        }
         InboxError::File { .. }
         | InboxError::InUse { .. }
         | InboxError::Damaged { .. }

@@ -11,6 +11,7 @@ pub(crate) mod postgres;
 mod record;
 mod table;
 
+use std::convert::Infallible;
 use std::future::Future;
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -19,10 +20,10 @@ pub use self::file::{FileInbox, FileInboxBuilder};
 pub use self::memory::MemoryInbox;
 #[cfg(feature = "postgres")]
 pub(super) use self::record::is_undoing;
-pub(super) use self::record::{Begun, ToUndo, begin, begin_undo, end_undo, fail, succeed};
+pub(super) use self::record::{Begun, ToUndo, begin, begin_undo, end_undo, fail, or_pruned, succeed};
 pub use self::record::{Record, State};
 
-/// Keeps one [`Record`] for each step of each saga.
+/// Keeps a [`Record`] for each step of each saga. Under further keys, it keeps which saga a step belongs to, and the result of its undo.
 ///
 /// To keep the records in a store of your own, implement this with a transaction: read the record, call `change`, write what
 /// it returns.
@@ -63,6 +64,11 @@ pub trait Inbox: Send + Sync + 'static {
     where
         T: Send + 'static,
         F: FnOnce(Option<Record>, SystemTime) -> (Record, T) + Send + 'static;
+
+    /// Deletes old records, for as long as a participant runs. By default it does nothing.
+    fn keep_pruning(&self) -> impl Future<Output = Infallible> + Send {
+        std::future::pending()
+    }
 }
 
 /// Why an inbox does not do its work. The participant keeps the message for a while and releases it; no failure is counted,

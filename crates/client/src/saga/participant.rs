@@ -1,6 +1,7 @@
 //! Participants: workers that carry out steps of sagas, and undo them.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// | the call took effect | is acked again, with the first output | runs the handler |
 /// | the call began, and did not end | runs the handler again, with the same key | see below |
 /// | the call failed without an effect | runs the handler | succeeds without the handler, and is recorded |
-/// | it is undone, or is being undone | is rejected with the code `STEP_UNDONE` | is acked again, or runs the handler |
+/// | it is undone, or is being undone | is rejected with the code `STEP_UNDONE` | is acked again with its first commit, or runs the handler |
 ///
 /// **An undo of a call that did not end** asks the handler of [`Participant::ask`]. If there is none, or if it finds no effect
 /// yet, the undo is tried again until the [time-out](Participant::timeout) is over. By then the call cannot take effect any
@@ -103,7 +104,7 @@ impl<I> Clone for Shared<I> {
 
 impl<I: Inbox> Shared<I> {
     /// Bars all further calls of a step, and finds out whether there is something to undo.
-    pub(super) async fn begin_undo(&self, call: Call) -> Result<Option<Call>, TaskError> {
+    pub(super) async fn begin_undo(&self, call: Call) -> Result<ControlFlow<Output, Call>, TaskError> {
         let ask = self.asks.get(&call.task.message.queue).cloned();
         contract::begin_undo(&*self.inbox, self.timeout, call, ask).await
     }
@@ -173,10 +174,12 @@ impl<I: Inbox> Participant<I> {
         self.handle(queue.into(), true, move |call, shared| {
             let handler = Arc::clone(&handler);
             Box::pin(async move {
-                let Some(call) = shared.begin_undo(call).await? else { return Ok(Output::default()) };
-                let key = call.forward_key.clone();
-                let output = contract::limited(retry::now() + shared.timeout, || handler(call)).await?;
-                contract::end_undo(&*shared.inbox, &key).await.map(|()| output)
+                let call = match shared.begin_undo(call).await? {
+                    ControlFlow::Continue(call) => call,
+                    ControlFlow::Break(output) => return Ok(output),
+                };
+                let output = contract::limited(retry::now() + shared.timeout, || handler(call.clone())).await?;
+                contract::end_undo(&*shared.inbox, &call, output).await
             })
         })
     }
@@ -248,13 +251,17 @@ impl<I: Inbox> Participant<I> {
             return Err(Error::Config { expected: "a queue of an undo in `ask`", got: queue.clone() });
         }
         let receiving = more.iter().fold(client.queue(first).worker(), |worker, queue| worker.also(queue));
+        let inbox = Arc::clone(&shared.inbox);
         let handler = move |task: Task, context: TaskContext| {
             let found = find(&client, &handlers, task, context);
             let shared = shared.clone();
             let handling = found.map(|(call, handler)| handler(call, shared));
             async move { handling?.await }
         };
-        worker(receiving).run_with_context(handler, shutdown, std::future::pending()).await
+        tokio::select! {
+            worked = worker(receiving).run_with_context(handler, shutdown, std::future::pending()) => worked,
+            never = inbox.keep_pruning() => match never {},
+        }
     }
 }
 

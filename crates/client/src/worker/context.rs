@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use super::TaskError;
+use crate::saga::SagaTimes;
 use crate::{Delivery, Report};
 
 /// The maximum size of a progress, in bytes.
@@ -31,6 +32,9 @@ struct State {
     replayed: bool,
     #[cfg_attr(not(feature = "postgres"), expect(dead_code, reason = "only processed markers need it"))]
     first_enqueued_at: SystemTime,
+    #[cfg_attr(not(feature = "postgres"), expect(dead_code, reason = "only processed markers need it"))]
+    outbox_row: Option<String>,
+    saga_times: SagaTimes,
     /// The progress of earlier attempts.
     earlier_progress: Bytes,
     /// What this attempt has reported.
@@ -127,6 +131,15 @@ impl TaskContext {
         self.0.borrow().first_enqueued_at
     }
 
+    #[cfg(feature = "postgres")]
+    pub(crate) fn outbox_row(&self) -> Option<String> {
+        self.0.borrow().outbox_row.clone()
+    }
+
+    pub(crate) fn saga_times(&self) -> SagaTimes {
+        self.0.borrow().saga_times
+    }
+
     /// Whether this is the failure that [`TaskContext::no_effect`] has made.
     pub(super) fn vouches_for(&self, error: &TaskError) -> bool {
         self.0.borrow().no_effect.as_ref() == Some(error)
@@ -140,6 +153,8 @@ impl TaskContext {
             no_effect: None,
             replayed: delivery.replayed,
             first_enqueued_at: delivery.first_enqueued_at(),
+            outbox_row: delivery.outbox_row.clone(),
+            saga_times: delivery.saga_times,
             earlier_progress: delivery.progress.clone(),
             report: Report::default(),
         }))

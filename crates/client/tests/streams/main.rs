@@ -1,5 +1,7 @@
 //! The SDK's streams against a small server of these tests, and against connections that are cut.
 
+#[cfg(feature = "postgres")]
+mod attributes;
 mod consuming;
 mod health;
 #[cfg(feature = "postgres")]
@@ -13,4 +15,5 @@ mod server;
 mod status;
 #[cfg(feature = "postgres")]
 mod transactions;
+mod values;
 mod working;

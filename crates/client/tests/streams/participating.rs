@@ -29,6 +29,7 @@ fn payment(id: &str, undo: bool) -> v1::SagaDelivery {
         undo,
         idempotency_key: format!("default|order|pay|{direction}|{id}"),
         outputs: BTreeMap::from([("reserve".to_owned(), "\"shelf 7\"".into())]),
+        ..Default::default()
     }
 }
 

@@ -3,24 +3,27 @@
 mod markers;
 mod outage;
 mod pool;
+mod pruning;
+mod steps;
 
 use std::borrow::Cow;
+use std::convert::Infallible;
 use std::sync::{Arc, Once};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use serde::de::DeserializeOwned;
 use ticketrail_conninfo::Conninfo;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, Row};
+use tokio_postgres::{Client, IsolationLevel, Row};
 
 use self::outage::is_outage;
 use self::pool::{Connect, Pool, Pooled};
+use super::record::LONGEST_KEPT;
 use super::{Inbox, InboxError, Record, State};
 use crate::hook::Operation;
-use crate::saga::call::{Call, Handling};
-use crate::saga::{Participant, contract, participant};
+use crate::saga::call::Handling;
+use crate::saga::contract;
 use crate::{Output, TaskError, retry};
 
 /// How many connections an inbox opens by default.
@@ -29,8 +32,16 @@ const CONNECTIONS: usize = 8;
 const IDLE: Duration = Duration::from_secs(60);
 /// How long the database may take for a statement of the inbox that waits for no lock.
 const SILENCE: Duration = Duration::from_secs(15);
+/// How long it may take to create the table or its index.
+const INSTALL: Duration = Duration::from_secs(3_600);
 /// How long a rollback may take. It waits for the statement of a handler that was dropped.
 const ROLLBACK: Duration = Duration::from_secs(1);
+/// The SQLSTATE after which a handler's transaction runs again.
+pub(in crate::saga) const SERIALIZATION_FAILURE: &str = "40001";
+/// How often it runs at most, before that counts as a failure.
+const RUNS: u32 = 20;
+/// The longest pause between two runs, in milliseconds.
+const RERUN_DELAY_MS: u64 = 250;
 /// Makes a handler's own `COMMIT` fail and roll back: PostgreSQL runs the query of such a cursor when it commits, and this one
 /// fails. The cursor ends with its transaction, so closing it also shows that the transaction is still the same.
 const OPEN_GUARD: &str = "DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR \
@@ -57,11 +68,11 @@ pub(crate) fn warn_in_transaction(operation: Operation) {
 
 /// An inbox in the table `ticketrail_inbox` of a PostgreSQL database. Any number of workers can share it.
 ///
-/// With [`Participant::step_in_transaction`], the record of a call and your own changes are one transaction: either both
-/// happened, or neither.
+/// With [`Participant::step_in_transaction`](crate::saga::Participant::step_in_transaction), the record of a call and your own
+/// changes are one transaction: either both happened, or neither. That transaction has [your isolation level](PostgresInbox::isolation).
 ///
-/// It works through a pooler in transaction mode: it sets nothing outside its own transactions. These are `READ COMMITTED`, and
-/// are on disk when they end, whatever the defaults of the database say.
+/// It works through a pooler in transaction mode: it sets nothing outside its own transactions. These are on disk when they end,
+/// whatever the defaults of the database say.
 ///
 /// ```no_run
 /// use ticketrail_client::saga::{Call, Participant, PostgresInbox, Transaction};
@@ -102,10 +113,12 @@ pub struct PostgresInbox {
     settings: Arc<str>,
     /// How long processed markers are kept.
     keep_markers: Duration,
+    /// The level of a handler's transaction; `None`: the database's default.
+    isolation: Option<IsolationLevel>,
 }
 
 impl PostgresInbox {
-    /// The SQL that creates the table, for your own migrations. [`PostgresInbox::create_table`] runs it.
+    /// The SQL that creates or upgrades the table, for your own migrations. [`PostgresInbox::create_table`] runs it.
     pub const SCHEMA: &str = include_str!("postgres.sql");
 
     /// An inbox in the database that `config` names, as `host=localhost user=shop dbname=shop`, or as a URL. It connects when
@@ -127,7 +140,12 @@ impl PostgresInbox {
                 Ok((connection.client, Some(connection.task)))
             })
         });
-        Ok(Self { pool: Arc::new(Pool::new(CONNECTIONS, connect)), settings, keep_markers: markers::KEEP })
+        Ok(Self {
+            pool: Arc::new(Pool::new(CONNECTIONS, connect)),
+            settings,
+            keep_markers: markers::KEEP,
+            isolation: None,
+        })
     }
 
     /// An inbox with connections of your own, such as ones that log in with a token. It opens up to `connections` at a time. `connect` must
@@ -152,45 +170,71 @@ impl PostgresInbox {
             let connecting = connect();
             Box::pin(async move { Ok((connecting.await.map_err(store)?, None)) })
         });
-        Self { pool: Arc::new(Pool::new(connections, connect)), settings: "".into(), keep_markers: markers::KEEP }
+        Self {
+            pool: Arc::new(Pool::new(connections, connect)),
+            settings: "".into(),
+            keep_markers: markers::KEEP,
+            isolation: None,
+        }
     }
 
-    /// Creates the table, unless it exists. The user must be allowed to create tables.
+    /// The isolation level of a handler's transaction. Default: that of the database, `default_transaction_isolation`.
+    ///
+    /// After a serialization failure, the transaction and its handler run again, up to 20 times within the timeout. Only then does
+    /// it count as a failure of the message.
+    #[must_use]
+    pub fn isolation(mut self, level: IsolationLevel) -> Self {
+        self.isolation = Some(level);
+        self
+    }
+
+    /// Creates the table and its index, unless they exist. The user must be allowed to create tables.
     ///
     /// # Errors
     /// If the database refuses it.
     pub async fn create_table(&self) -> Result<(), InboxError> {
-        // Two sessions that create the same table at once get an error. So they do it one after the other.
-        let one_by_one = "SELECT pg_advisory_xact_lock(hashtext('ticketrail_inbox'));";
         let db = self.begin(IDLE).await?;
-        db.within(IDLE, db.batch_execute(&[one_by_one, Self::SCHEMA].concat())).await?.map_err(store)?;
+        // The index of a large table takes its time.
+        db.within(INSTALL, db.batch_execute(Self::SCHEMA)).await?.map_err(store)?;
         db.commit().await
     }
 
-    /// Forgets what changed last longer than `keep` ago, and returns how many records that were. Call it once a day or so. Make
-    /// `keep` longer than the longest saga, and than a message can wait for a worker, such as 30 days. Records of calls that did
-    /// not end are kept for at least 400 days. [Processed markers](PostgresInbox::keep_markers) are left alone.
-    ///
-    /// # Errors
-    /// If the database does not answer.
-    pub async fn forget(&self, keep: Duration) -> Result<u64, InboxError> {
-        let sql = "DELETE FROM ticketrail_inbox WHERE key NOT LIKE '|%' AND changed_at < now() - make_interval(secs => $1) AND \
-                   (state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')";
-        let db = self.begin(IDLE).await?;
-        let forgotten = db.execute_typed(sql, &[(&keep.as_secs_f64(), Type::FLOAT8)]).await.map_err(store)?;
-        db.commit().await?;
-        Ok(forgotten)
+    /// Runs `work` in a transaction, and commits it unless that fails.
+    async fn transact(&self, timeout: Duration, work: impl Fn(Transaction) -> Handling) -> Result<Output, TaskError> {
+        let level = match self.isolation {
+            None => "",
+            Some(IsolationLevel::ReadUncommitted | IsolationLevel::ReadCommitted) => "ISOLATION LEVEL READ COMMITTED",
+            Some(IsolationLevel::RepeatableRead) => "ISOLATION LEVEL REPEATABLE READ",
+            Some(_) => "ISOLATION LEVEL SERIALIZABLE",
+        };
+        let (until, mut runs) = (retry::now() + timeout, 0);
+        loop {
+            let db = self.begin_with(level, timeout).await.map_err(contract::inbox_failed)?;
+            let done = work(db.clone()).await;
+            runs += 1;
+            match db.end(done).await {
+                Err(TaskError::Retry { code, .. })
+                    if code == SERIALIZATION_FAILURE && runs < RUNS && retry::now() < until => {}
+                ended => return ended,
+            }
+            tokio::time::sleep(Duration::from_millis(retry::random() % RERUN_DELAY_MS.min(5 << runs))).await;
+        }
+    }
+
+    /// Begins a transaction of the inbox's own.
+    async fn begin(&self, idle: Duration) -> Result<Transaction, InboxError> {
+        self.begin_with("ISOLATION LEVEL READ COMMITTED", idle).await
     }
 
     /// Begins a transaction. PostgreSQL ends it if no statement comes for longer than `idle`: a worker that stands still, or
     /// whose machine is gone, must not lock a record for ever.
-    async fn begin(&self, idle: Duration) -> Result<Transaction, InboxError> {
+    async fn begin_with(&self, level: &str, idle: Duration) -> Result<Transaction, InboxError> {
         let db = Transaction { pooled: Arc::new(self.pool.take().await?), lock_wait: idle.saturating_add(SILENCE) };
         // 0 would mean: never.
         let idle = i32::try_from(idle.as_millis()).unwrap_or(i32::MAX).max(1);
         // A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
         let begin = format!(
-            "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = {idle}; \
+            "BEGIN {level}; SET LOCAL idle_in_transaction_session_timeout = {idle}; \
              SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'; {}",
             self.settings
         );
@@ -209,6 +253,10 @@ impl Inbox for PostgresInbox {
         let told = db.change(key, change).await?;
         db.commit().await?;
         Ok(told)
+    }
+
+    async fn keep_pruning(&self) -> Infallible {
+        self.prune_hourly(pruning::SAGAS, LONGEST_KEPT).await
     }
 }
 
@@ -408,69 +456,9 @@ fn store(error: tokio_postgres::Error) -> InboxError {
     }
 }
 
-impl Participant<PostgresInbox> {
-    /// As [`Participant::step`], but the handler's changes in the database and the record of the call are one transaction. So
-    /// no call is ever in doubt, as long as the handler changes nothing but this database.
-    pub fn step_in_transaction<T, H, F, O>(self, queue: impl Into<String>, handler: H) -> Self
-    where
-        T: DeserializeOwned + Send + 'static,
-        H: Fn(T, Call, Transaction) -> F + Send + Sync + 'static,
-        F: Future<Output = Result<O, TaskError>> + Send + 'static,
-        O: Into<Output> + Send + 'static,
-    {
-        let handler = Arc::new(handler);
-        self.handle(queue.into(), false, move |call, shared| {
-            let handler = Arc::clone(&handler);
-            Box::pin(async move {
-                let db = shared.inbox.begin(shared.timeout).await.map_err(contract::inbox_failed)?;
-                let handling = |call| with_database(&*handler, call, db.clone());
-                let done = contract::step(&db, shared.timeout, call, handling).await;
-                db.end(done).await
-            })
-        })
-    }
-
-    /// As [`Participant::undo`], but the handler's changes in the database and the record of the undo are one transaction.
-    pub fn undo_in_transaction<T, H, F, O>(self, queue: impl Into<String>, handler: H) -> Self
-    where
-        T: DeserializeOwned + Send + 'static,
-        H: Fn(T, Call, Transaction) -> F + Send + Sync + 'static,
-        F: Future<Output = Result<O, TaskError>> + Send + 'static,
-        O: Into<Output> + Send + 'static,
-    {
-        let handler = Arc::new(handler);
-        self.handle(queue.into(), true, move |call, shared| {
-            let handler = Arc::clone(&handler);
-            Box::pin(async move {
-                // That calls are refused must last, also if the handler fails. So it is a transaction of its own.
-                let Some(call) = shared.begin_undo(call).await? else { return Ok(Output::default()) };
-                let db = shared.inbox.begin(shared.timeout).await.map_err(contract::inbox_failed)?;
-                let undo = async {
-                    let key = call.forward_key.clone();
-                    // Two workers may have come this far. This locks the record.
-                    if !contract::is_undoing(&db, &key).await? {
-                        return Ok(Output::default());
-                    }
-                    let until = retry::now() + shared.timeout;
-                    let output = contract::limited(until, || with_database(&*handler, call, db.clone())).await?;
-                    contract::end_undo(&db, &key).await.map(|()| output)
-                };
-                let done = undo.await;
-                db.end(done).await
-            })
-        })
-    }
-}
-
-fn with_database<T, F, O>(handler: &impl Fn(T, Call, Transaction) -> F, call: Call, db: Transaction) -> Handling
-where
-    T: DeserializeOwned,
-    F: Future<Output = Result<O, TaskError>> + Send + 'static,
-    O: Into<Output> + Send + 'static,
-{
-    call.context().drop_earlier_progress();
-    let handling = participant::input(&call).map(|input| handler(input, call, db.clone()));
-    Box::pin(async move { db.guarded(async { handling?.await.map(Into::into) }).await })
+pub(in crate::saga) fn is_serialization_failure(error: &(dyn std::error::Error + 'static)) -> bool {
+    let code = error.downcast_ref().and_then(tokio_postgres::Error::code);
+    code == Some(&SqlState::T_R_SERIALIZATION_FAILURE)
 }
 
 impl From<tokio_postgres::Error> for TaskError {

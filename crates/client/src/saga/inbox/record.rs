@@ -1,14 +1,4 @@
-//! What an inbox knows of one step, and what follows from it.
-//!
-//! ```text
-//!             call            took effect           undo               undone
-//!  (nothing) ──────► Begun ─────────────────► Done ──────► Undoing ─────────────► Undone
-//!      │               │  ▲                                 ▲                       ▲
-//!      │  no effect ◄──┘  └── call ── Failed                │                       │
-//!      │                                 └───── undo ───────┼───────────────────────┤
-//!      └──────────────────── undo ──────────────────────────┼───────────────────────┘
-//!                      Begun ───── undo, in doubt ──────────┘
-//! ```
+//! What an inbox knows of one step, and what follows from it. `docs/reference/inbox.md` draws the states.
 
 use std::time::{Duration, SystemTime};
 
@@ -133,6 +123,16 @@ pub(in crate::saga) fn fail(record: Option<Record>, epoch: u64, now: SystemTime)
     }
 }
 
+/// The record that an undo goes by. That of a saga which `started_at` long ago may have been pruned, so none is no proof there.
+pub(in crate::saga) fn or_pruned(
+    record: Option<Record>,
+    started_at: Option<SystemTime>,
+    now: SystemTime,
+) -> Option<Record> {
+    let is_old = started_at.and_then(|at| now.duration_since(at).ok()).is_some_and(|age| age > LONGEST_KEPT);
+    record.or(is_old.then_some(Record { state: State::Begun { repeated: true }, epoch: 0, changed_at: now }))
+}
+
 /// A worker wants to undo the step. What this inbox does not know was not done by its participant: nothing is to be undone, and
 /// a late call must find that out.
 pub(in crate::saga) fn begin_undo(record: Option<Record>, receive_count: u32, now: SystemTime) -> (Record, ToUndo) {
@@ -171,7 +171,7 @@ impl Record {
     pub(super) fn is_old(&self, keep: Duration, now: SystemTime) -> bool {
         let keep = match self.state {
             State::Failed | State::Done { .. } | State::Undone => keep,
-            State::Begun { .. } | State::Undoing { .. } => keep.max(UNENDED),
+            State::Begun { .. } | State::Undoing { .. } => keep.max(LONGEST_KEPT),
         };
         now.duration_since(self.changed_at).is_ok_and(|age| age > keep)
     }
@@ -185,8 +185,8 @@ impl Record {
     }
 }
 
-/// How long a record of a call that did not end is kept: longer than a saga can last until its pivot.
-const UNENDED: Duration = Duration::from_secs(400 * 24 * 3_600);
+/// How long PostgreSQL keeps a record, and any inbox that of a call which did not end: a month longer than a saga's longest deadline.
+pub(super) const LONGEST_KEPT: Duration = Duration::from_secs(400 * 24 * 3_600);
 
 #[cfg(test)]
 mod tests {
@@ -248,6 +248,14 @@ mod tests {
             assert_eq!((&after.state, nothing), (&State::Undone, ToUndo::Nothing));
             assert_eq!(begin(Some(after), 1, NOW).1, Begun::Undone);
         }
+    }
+
+    #[test]
+    fn an_undo_whose_record_may_have_been_pruned_is_in_doubt() {
+        let undo = |started_at, now| begin_undo(or_pruned(None, started_at, now), 1, now).1;
+        let late = NOW + LONGEST_KEPT + Duration::from_secs(1);
+        assert_eq!(undo(Some(NOW), late), ToUndo::InDoubt { epoch: 1, refused_for: Duration::ZERO });
+        assert_eq!([undo(Some(NOW), NOW + LONGEST_KEPT), undo(None, late)], [ToUndo::Nothing, ToUndo::Nothing]);
     }
 
     #[test]

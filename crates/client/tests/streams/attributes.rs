@@ -1,0 +1,88 @@
+//! The attributes of a user's transaction are honoured, or the call is refused.
+
+use std::time::Duration;
+
+use ticketrail_client::saga::{PostgresInbox, Transaction};
+use ticketrail_client::{Client, Task, TaskError, outbox};
+use ticketrail_poll::until;
+use ticketrail_postgres::Database;
+use tokio_postgres::IsolationLevel;
+
+use crate::server::Server;
+use crate::working::shutdown;
+
+async fn installed() -> (Database, tokio_postgres::Client) {
+    let database = Database::start().await;
+    let mut db = database.connect().await;
+    outbox::install(&mut db).await.expect("tables");
+    (database, db)
+}
+
+/// The first verdict on a message whose handler runs `sql` in the transaction of its marker, and its output: the isolation level.
+async fn handled(inbox: PostgresInbox, sql: &'static str) -> (String, String) {
+    let server = Server::start(Duration::from_secs(30)).await;
+    server.fill(["1".to_owned()]);
+    let handler = move |_: u8, _: Task, db: Transaction| async move {
+        db.batch_execute(sql).await?;
+        Ok::<String, TaskError>(db.query_one("SHOW transaction_isolation", &[]).await?.get(0))
+    };
+    let (stop, stopped) = shutdown();
+    let working = tokio::spawn(server.client().queue("orders").worker().run_in_transaction(inbox, handler, stopped));
+    until("a verdict", || !server.verdicts().is_empty()).await;
+    stop.send(()).expect("a worker");
+    working.await.expect("joined").expect("worked");
+    let output = server.lock().messages.values().next().expect("the message").output.clone();
+    (server.verdicts().remove(0), String::from_utf8_lossy(&output).into_owned())
+}
+
+#[tokio::test]
+async fn a_handler_has_the_level_and_the_timeout_that_were_chosen() {
+    let (database, db) = installed().await;
+    let options = "options='-c default_transaction_isolation=serializable -c statement_timeout=1s'";
+    let inbox = || PostgresInbox::connect(&format!("{} {options}", database.config())).expect("an inbox");
+    let always_conflicts = "DO 'BEGIN RAISE serialization_failure; END'";
+    for (inbox, sql, verdict, level) in [
+        (inbox(), "", "ack", "serializable"),
+        (inbox().isolation(IsolationLevel::RepeatableRead), "", "ack", "repeatable read"),
+        (inbox().isolation(IsolationLevel::ReadCommitted), "", "ack", "read committed"),
+        (inbox(), "SET TRANSACTION ISOLATION LEVEL READ COMMITTED", "retry 25001", ""),
+        (inbox(), "SELECT pg_sleep(30)", "retry 57014", ""),
+        (inbox(), always_conflicts, "retry 40001", ""),
+    ] {
+        assert_eq!(handled(inbox, sql).await, (verdict.to_owned(), level.to_owned()), "{sql}");
+        db.batch_execute("DELETE FROM ticketrail_inbox").await.expect("deleted");
+    }
+}
+
+#[tokio::test]
+async fn the_outbox_is_in_the_transaction_that_it_is_given_or_refuses() {
+    let (database, mut db) = installed().await;
+    let client = Client::builder().address("127.0.0.1:1").connect().expect("a client that makes no call");
+    let send = async |transaction: &tokio_postgres::Transaction<'_>| {
+        client.outbox(transaction).send("mail", "hello").await.map_err(|error| error.to_string())
+    };
+
+    let mut transaction = db.transaction().await.expect("a transaction");
+    send(&transaction).await.expect("a row");
+    let savepoint = transaction.savepoint("nested").await.expect("a savepoint");
+    send(&savepoint).await.expect("a row");
+    savepoint.rollback().await.expect("rolled back");
+    transaction.commit().await.expect("committed");
+
+    let read_only = db.build_transaction().read_only(true).start().await.expect("a transaction");
+    assert!(send(&read_only).await.is_err_and(|error| error.contains("read-only transaction")));
+    drop(read_only);
+
+    let ended = db.transaction().await.expect("a transaction");
+    ended.batch_execute("COMMIT").await.expect("committed");
+    assert!(send(&ended).await.is_err_and(|error| error.contains("transaction blocks")));
+    drop(ended);
+
+    db.batch_execute("CREATE DATABASE billing").await.expect("a database");
+    let mut billing = Database::open(&format!("{} dbname=billing", database.config())).await.expect("a connection");
+    let elsewhere = billing.transaction().await.expect("a transaction");
+    assert!(send(&elsewhere).await.is_err_and(|error| error.contains("does not exist")));
+
+    let rows = db.query_one("SELECT count(*) FROM ticketrail_outbox", &[]).await.expect("a count");
+    assert_eq!(rows.get::<_, i64>(0), 1);
+}
