@@ -2,6 +2,7 @@
 
 mod applications;
 mod calls;
+mod crashes;
 mod credentials;
 mod database;
 mod errors;
@@ -10,9 +11,11 @@ mod hints;
 mod leases;
 mod losses;
 mod networks;
+mod owners;
 mod participants;
 mod reports;
 mod results;
+mod schemas;
 mod sharing;
 mod stopping;
 mod transactions;
@@ -42,6 +45,8 @@ pub(crate) const ALL: &[Case] = &[
     case("blocked-worker", health::blocked_worker),
     case("proxy-answers", networks::proxy_answers),
     case("silent-connection", networks::silent_connection),
+    case("inbox-crashes", crashes::all),
+    case("saga-id-again", owners::id_again),
     case("inbox-failover", database::failover),
     case("inbox-bad-order", database::bad_order),
     case("handler-exits", health::handler_exits),
@@ -63,6 +68,8 @@ pub(crate) const ALL: &[Case] = &[
     case("undo-before-step", participants::undo_before_step),
     case("undo-after-step", participants::undo_after_step),
     case("inbox-transitions", transitions::all),
+    case("inbox-isolation", database::isolation),
+    case("schema-upgrade", schemas::upgrade),
     case("inbox-down", participants::inbox_down),
     case("two-languages", participants::two_languages),
     case("lost-work", losses::work),
@@ -75,6 +82,7 @@ pub(crate) const ALL: &[Case] = &[
     case("outbox", transactions::outbox),
     case("outbox-bad-input", transactions::bad_input),
     case("processed-marker", transactions::marker),
+    case("marker-resent", transactions::resent),
     case("stack-trace", reports::stack_trace),
     case("saga-failure", reports::saga_failure),
     case("hooks", applications::hooks),

@@ -1,5 +1,6 @@
 //! What the server says has happened. The judge calls the nodes directly, and uses no SDK.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -169,11 +170,16 @@ impl Judge<'_> {
 
     /// Enqueues a message, and returns its id.
     pub(crate) fn send(&self, queue: &str, body: impl ToString) -> anyhow::Result<String> {
+        self.enqueue(queue, v1::NewMessage { body: body.to_string().into(), ..Default::default() })
+    }
+
+    /// The same for a message with more than a body.
+    pub(crate) fn enqueue(&self, queue: &str, message: v1::NewMessage) -> anyhow::Result<String> {
         let request = v1::EnqueueRequest {
             request_id: request_id(),
             namespace: self.namespace.clone(),
             queue: queue.to_owned(),
-            messages: vec![v1::NewMessage { body: body.to_string().into(), ..Default::default() }],
+            messages: vec![message],
             ..Default::default()
         };
         match call!(self, Queues.enqueue, request)?.results.pop().and_then(|result| result.outcome) {
@@ -350,8 +356,17 @@ impl Judge<'_> {
 
     /// Starts a saga. Fails if its id is taken.
     pub(crate) fn start(&self, saga: SagaId<'_>, input: &Value) -> anyhow::Result<()> {
+        self.start_with(saga, input, BTreeMap::new())
+    }
+
+    /// The same as a start that is resent after a restore.
+    pub(crate) fn resend(&self, saga: SagaId<'_>, input: &Value) -> anyhow::Result<()> {
+        self.start_with(saga, input, [("ticketrail-resent".to_owned(), "true".to_owned())].into())
+    }
+
+    fn start_with(&self, saga: SagaId<'_>, input: &Value, headers: BTreeMap<String, String>) -> anyhow::Result<()> {
         let (saga, input) = (self.key(saga), input.to_string().into());
-        let request = v1::StartSagaRequest { request_id: request_id(), saga, input, ..Default::default() };
+        let request = v1::StartSagaRequest { request_id: request_id(), saga, input, headers, ..Default::default() };
         same("already started", call!(self, Sagas.start_saga, request)?.already_started, false)
     }
 

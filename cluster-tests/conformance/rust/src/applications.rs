@@ -63,10 +63,13 @@ pub(crate) async fn outbox(client: &Client, Outbox { postgres, calls, end }: Out
     if end == "closed" && transaction.batch_execute("SELECT 1 / 0").await.is_ok() {
         bail!("expected a division by zero to fail");
     }
+    if end == "raw_rollback" {
+        transaction.batch_execute("ROLLBACK").await?;
+    }
     for call in calls {
         write(client, &transaction, call).await?;
     }
-    if end == "rollback" {
+    if end.ends_with("rollback") {
         transaction.rollback().await?
     } else {
         transaction.commit().await?

@@ -1,11 +1,11 @@
-//! The inbox tells a bad order from a bad database.
+//! The inbox tells a bad order from a bad database, and keeps that database's isolation level.
 
 use serde_json::json;
 use ticketrail_proto::v1::SagaStepState;
 
 use super::body;
 use crate::inbox::Inbox;
-use crate::judge::step;
+use crate::judge::{signal, step};
 use crate::stage::{Stage, with};
 use crate::wait::same;
 
@@ -23,7 +23,8 @@ pub(super) fn bad_order(stage: &Stage<'_>) -> anyhow::Result<()> {
         ("deferred", "INSERT INTO line VALUES (7)", (1, 0)),
         ("commits", "COMMIT", (2, 0)),
         ("rolls-back", "ROLLBACK", (3, 0)),
-        ("outage", "SELECT pg_terminate_backend(pg_backend_pid())", (3, 1)),
+        ("too-many-locks", "DO 'BEGIN RAISE out_of_memory; END'", (4, 0)),
+        ("outage", "SELECT pg_terminate_backend(pg_backend_pid())", (4, 1)),
     ] {
         judge.start(("order", id), &body(id, [json!({"sql": sql}), json!({})]))?;
         judge.step_is(("order", id), "reserve", SagaStepState::Done)?;
@@ -51,4 +52,41 @@ pub(super) fn failover(stage: &Stage<'_>) -> anyhow::Result<()> {
     judge.until_stats("reserve", "two holds", |stats| stats.held >= 2)?;
     inbox.execute(&format!("ALTER DATABASE \"{database}\" RESET default_transaction_read_only"))?;
     judge.acked_cleanly("reserve", 1)
+}
+
+/// Each effect reads a balance, and writes the next one. Only `SERIALIZABLE` keeps such a count right.
+const BALANCE: &str = "\
+    CREATE TABLE effects (key text, level text DEFAULT current_setting('transaction_isolation')); \
+    CREATE TABLE account AS SELECT 0::bigint AS balance; \
+    CREATE FUNCTION deposit() RETURNS trigger LANGUAGE plpgsql AS $$ \
+    DECLARE found bigint := (SELECT balance FROM account); \
+    BEGIN PERFORM pg_sleep(0.01); UPDATE account SET balance = found + 1; RETURN NEW; END $$; \
+    CREATE TRIGGER deposit BEFORE INSERT ON effects FOR EACH ROW EXECUTE FUNCTION deposit()";
+
+pub(super) fn isolation(stage: &Stage<'_>) -> anyhow::Result<()> {
+    const ORDERS: u64 = 4;
+    let (judge, name) = (&stage.judge, &stage.judge.namespace);
+    let postgres = Inbox::open(stage.world).create_database(name)?;
+    let inbox = Inbox::open_in(stage.world, name)?;
+    inbox.execute(BALANCE)?;
+    inbox.execute(&format!("ALTER DATABASE \"{name}\" SET default_transaction_isolation = serializable"))?;
+    judge.queues(&["reserve", "release", "deposits"])?;
+    judge.define("order", vec![step("reserve", "reserve", "release"), signal("shipped")])?;
+    let ids: Vec<_> = (0..ORDERS).map(|number| format!("o-{number}")).collect();
+    for id in &ids {
+        judge.start(("order", id), &body(id, []))?;
+        judge.send("deposits", body(id, []))?;
+    }
+    let participate = json!({"do": "participate", "steps": ["reserve"], "undos": ["release"], "in_transaction": true});
+    let _participant = stage.worker(with(participate, json!({"postgres": postgres})))?;
+    let _marked = stage.worker(json!({"do": "work", "queue": "deposits", "postgres": postgres}))?;
+    judge.acked_cleanly("reserve", ORDERS)?;
+    ids.iter().try_for_each(|id| judge.cancel(("order", id)))?;
+    for queue in ["reserve", "release", "deposits"] {
+        judge.acked_cleanly(queue, ORDERS)?;
+        same(&format!("holds in {queue}"), judge.stats(queue)?.held, 0)?;
+    }
+    let counts = ["SELECT balance FROM account", "SELECT count(*) FROM effects WHERE level = 'serializable'"];
+    let counts = [inbox.count(counts[0])?, inbox.count(counts[1])?].map(i64::unsigned_abs);
+    same("the balance, and the effects at the database's level", counts, [3 * ORDERS; 2])
 }

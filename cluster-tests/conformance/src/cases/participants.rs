@@ -91,9 +91,9 @@ pub(super) fn undo_before_step(stage: &Stage<'_>) -> anyhow::Result<()> {
     let driver = stage.worker(participate(stage, json!({})))?;
     judge.acked_cleanly("refund", 1)?;
 
-    // Once the saga is forgotten, its id brings the step again under the same key, as a late worker would have it.
+    // Once the saga is forgotten, a resent start brings the step again, as a late worker would have it.
     judge.define(ORDER.0, steps())?;
-    until("the saga to be forgotten", || judge.start(ORDER, &input))?;
+    until("the saga to be forgotten", || judge.resend(ORDER, &input))?;
     judge.until_step(ORDER, "pay", "an end", |step| step.state() != State::Live)?;
     driver.stop()?;
     same("handlers that ran", driver.all("began"), Vec::<Value>::new())?;

@@ -60,21 +60,18 @@ pub(super) fn large_commit(stage: &Stage<'_>) -> anyhow::Result<()> {
 }
 
 pub(super) fn bodies(stage: &Stage<'_>) -> anyhow::Result<()> {
-    // The first integer that a double cannot hold.
-    const ID: u64 = (1 << 53) + 1;
+    // The first integer that a double cannot hold, and a fraction as PostgreSQL writes `19.99 / 1.19`.
+    const OUTPUT: &str = r#"{"id": 9007199254740993, "net": 16.7983193277310924, "price": 19.99, "text": "16.70"}"#;
     let judge = &stage.judge;
     judge.queues(&["orders", "lossy"])?;
-    let id = judge.send("orders", body("echo", [json!({"output": {"id": ID}})]))?;
+    let unread = "[123456789012345678901234567890, 0.12345678901234567890123]";
+    let id = judge
+        .send("orders", format!(r#"{{"key": "echo", "unread": {unread}, "attempts": [{{"output": {OUTPUT}}}]}}"#))?;
     let driver = stage.worker(json!({"do": "work", "queue": "orders"}))?;
-    until("an ack or a dead letter", || {
-        ensure!(judge.stats("orders").is_ok_and(|stats| stats.acked + stats.failed > 0), "there is neither");
-        Ok(())
-    })?;
-    if judge.stats("orders")?.acked > 0 {
-        same("the output", crate::judge::json(&judge.output(&id)?), json!({"id": ID}))?;
-    } else {
-        same("the failure", judge.failed(&id, 1)?.history[0].code.as_str(), "DECODE")?;
-    }
+    let mut output = crate::judge::json(&judge.output(&id)?);
+    let is_near = output["net"].take().as_f64().is_some_and(|net| (net - 19.99 / 1.19).abs() < 1e-14);
+    ensure!(is_near, "expected the fraction as a number, but got {:?}", judge.output(&id)?);
+    same("the output", output, json!({"id": (1_u64 << 53) + 1, "net": null, "price": 19.99, "text": "16.70"}))?;
     same("values that were sent", driver.ask(json!({"do": "send_lossy", "queue": "lossy"}))?, json!({"sent": []}))?;
     same("their messages", judge.stats("lossy")?.enqueued, 0)
 }

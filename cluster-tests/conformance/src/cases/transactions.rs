@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use serde_json::{Value, json};
-use ticketrail_proto::v1::{SagaPhase, SagaStepState};
+use ticketrail_proto::v1::{NewMessage, SagaPhase, SagaStepState};
 
 use super::{body, message, send};
 use crate::inbox::Inbox;
@@ -70,6 +70,10 @@ pub(super) fn outbox(stage: &Stage<'_>) -> anyhow::Result<()> {
         ensure!(header("traceparent").contains(&trace), "expected the trace {trace}, but got {headers:?}");
     }
     let copy = judge.receive("events")?.message.unwrap_or_default();
+    for (headers, destination) in [(&sent.headers, " orders"), (&copy.headers, " events")] {
+        let row = headers.get("ticketrail-row").and_then(|row| row.get(36..));
+        same("what follows the UUID of its row", row, Some(destination))?;
+    }
     same("the event", [copy.r#type, copy.group, copy.event.unwrap_or_default().event_id], ["Placed", "o-1", "o-1"])?;
     let again = driver
         .ask(json!({"do": "send", "queue": "later", "message": with(message("o-1"), json!({"dedup_id": "o-1"}))}))?;
@@ -100,6 +104,12 @@ pub(super) fn bad_input(stage: &Stage<'_>) -> anyhow::Result<()> {
     fails(send("orders", "a"), "commit", "ticketrail_outbox")?;
     driver.ask(json!({"do": "install", "postgres": postgres}))?;
     fails(send("orders", "a"), "closed", "transaction")?;
+    // A driver that begins the next transaction by itself has no error to give, and rolls that one back.
+    let calls = [send("orders", "a")];
+    driver.tell(&json!({"do": "outbox", "postgres": postgres, "calls": calls, "end": "raw_rollback"}))?;
+    let reply = driver.reply()?;
+    let error = reply["error"]["text"].as_str().map(str::to_lowercase);
+    ensure!(error.is_none_or(|text| text.contains("transaction")), "expected an error about the transaction: {reply}");
     let sending = |options| json!({"do": "send", "queue": "orders", "message": with(message("a"), options)});
     for (call, cause) in [
         (sending(json!({"pad": 1 << 20})), "1048576"),
@@ -169,4 +179,29 @@ pub(super) fn marker(stage: &Stage<'_>) -> anyhow::Result<()> {
     inbox.read("|young").and(inbox.read("shop|order|pay|do|old"))?;
     let log = stage.whole_log();
     same("warnings of three direct calls", log.lines().filter(|line| line.contains("inside a transaction")).count(), 1)
+}
+
+pub(super) fn resent(stage: &Stage<'_>) -> anyhow::Result<()> {
+    let (judge, name) = (&stage.judge, &stage.judge.namespace);
+    let postgres = Inbox::open(stage.world).create_database(name)?;
+    let (inbox, driver) = (Inbox::open_in(stage.world, name)?, stage.driver()?);
+    judge.queues(&["orders"])?;
+    driver.ask(json!({"do": "install", "postgres": postgres}))?;
+    inbox.execute("CREATE TABLE effects (key text)")?;
+    driver.ask(json!({"do": "work", "queue": "orders", "postgres": postgres}))?;
+    let send = |key: &str, row: &str, copy: u8| {
+        let body = body(key, [json!({"output": {"copy": copy}})]).to_string().into();
+        let headers = [("ticketrail-row".to_owned(), row.to_owned())].into();
+        let id = judge.enqueue("orders", NewMessage { body, headers, ..Default::default() })?;
+        anyhow::Ok(judge::json(&judge.output(&id)?)["copy"].clone())
+    };
+    // The header of the last two is that of another queue, whose worker has passed it on.
+    for (key, row, second, effects) in
+        [("a", "u-1 orders", 1, 1), ("b", "u-2 orders", 1, 1), ("passed-on", "u-3 elsewhere", 2, 2)]
+    {
+        same(&format!("the outputs of {key}"), [send(key, row, 1)?, send(key, row, 2)?], [1, second])?;
+        same(&format!("the effects of {key}"), inbox.effects(key)?, effects)?;
+    }
+    same("the row's marker", inbox.read(&format!("|{name}|orders|u-1"))?.state, "done")?;
+    same("the row's header in a handler", &driver.event("began", "a")?["headers"]["ticketrail-row"], &Value::Null)
 }
