@@ -44,6 +44,10 @@ final class Causes {
         return Wire.cut(outer, OUTER_BYTES) + ": " + inner;
     }
 
+    static boolean hasSqlState(Throwable error, String state) {
+        return chain(error).stream().anyMatch(cause -> cause instanceof SQLException sql && state.equals(sql.getSQLState()));
+    }
+
     /** The first SQLSTATE in the chain; empty if there is none. */
     static String sqlState(Throwable error) {
         for (Throwable cause : chain(error)) {

@@ -4,9 +4,10 @@ import com.google.protobuf.ByteString;
 import io.github.ticketrail.client.StepRecord.State;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.Map;
+import java.util.Objects;
 import java.util.concurrent.Callable;
-import java.util.function.BiFunction;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
@@ -33,32 +34,27 @@ record Contract(Inbox inbox, Duration timeout, Map<String, AskHandler> asks) {
         }
     }
 
-    record InTransaction<T>(TypeRef<T> type, TransactionHandler<T> handler, PostgresInbox inbox) implements Step<T> {
+    record InTransaction<T>(TypeRef<T> type, TransactionHandler<T> handler, HandlerTransactions transactions) implements Step<T> {
         Plain<T> on(InboxTable db) {
             return new Plain<>(type, (input, call) ->
                     db.guarded(call.task, () -> Returned.finished(handler.handle(input, call, db.connection()))));
         }
     }
 
-    /** An inbox, or one of its transactions. */
-    private interface Records {
-        StepRecord.Changed change(String key, StepRecord.Change change);
-    }
-
     /** Carries out a step: at most one call takes effect, and none after the undo. */
     Verdict step(SagaDelivery saga, Step<?> step) {
         if (step instanceof InTransaction<?> own) {
-            return own.inbox.inTransaction(timeout, db -> call(db::change, saga, own.on(db), false));
+            return own.transactions.run(saga.task, timeout, db -> call(db::change, saga, own.on(db), false));
         }
         return call(inbox::change, saga, (Plain<?>) step, true);
     }
 
     /** A failure in a transaction is not recorded, but rolled back. */
-    private Verdict call(Records records, SagaDelivery saga, Plain<?> step, boolean recordsFailure) {
-        String key = saga.forwardKey();
+    private Verdict call(StepRecord.Store records, SagaDelivery saga, Plain<?> step, boolean recordsFailure) {
         // The timeout counts from before the record: an undo takes the call for over when this time has passed since.
         long until = deadline();
-        StepRecord begun = records.change(key, (before, now) -> before.begin(saga.task.receiveCount(), now)).record();
+        StepRecord begun = Owner.changeOwn(records, saga, (before, now) -> before.begin(saga.task.receiveCount(), now)).record();
+        String key = saga.forwardKey();
         if (begun.state() == State.DONE) {
             return Verdict.fromResult(begun.result());
         }
@@ -94,45 +90,57 @@ record Contract(Inbox inbox, Duration timeout, Map<String, AskHandler> asks) {
 
     /** Bars all further calls of a step, and undoes what there is to undo. */
     Verdict undo(SagaDelivery saga, Step<?> step) {
-        String key = saga.forwardKey();
+        var work = saga.task.delivery.getSaga();
+        Instant startedAt = work.hasStartedAt() ? Wire.instant(work.getStartedAt()) : null;
+        long skipped = Wire.nanos(work.getSkipped());
         // That calls are refused must last even if the handler fails. So this is never in the handler's transaction.
-        StepRecord.Changed begun = inbox.change(key, (before, now) -> before.beginUndo(saga.task.receiveCount(), now));
+        StepRecord.Changed begun = Owner.changeOwn(inbox::change, saga,
+                (before, now) -> before.orPruned(startedAt, now).beginUndo(saga.task.receiveCount(), now.plusNanos(skipped)));
         StepRecord record = begun.record();
         if (record.state() == State.UNDONE) {
-            return Verdict.DONE;
+            return firstResult(inbox::change, saga, Verdict.DONE);
         }
-        Effect effect = record.result() == null ? effect(saga, begun) : Effect.CERTAIN;
+        Effect effect = record.result() == null ? effect(saga, record, begun.now().plusNanos(skipped)) : Effect.CERTAIN;
         if (effect == Effect.NONE) {
-            inbox.change(key, StepRecord::endUndo);
-            return Verdict.DONE;
+            return endUndo(inbox::change, saga, Verdict.DONE);
         }
         Verdict forward = record.result() == null ? Verdict.DONE : Verdict.fromResult(record.result());
         ByteString output = forward.settlement().getAck().getOutput();
-        BiFunction<Records, Plain<?>, Verdict> undo = (records, handler) -> {
-            Verdict verdict = handler.run(new Call(saga.task, record.epoch(), effect == Effect.IN_DOUBT, output, deadline()));
-            records.change(key, StepRecord::endUndo);
-            return verdict;
-        };
+        Supplier<Call> call = () -> new Call(saga.task, record.epoch(), effect == Effect.IN_DOUBT, output, deadline());
         if (step instanceof InTransaction<?> own) {
             // Two workers may have come this far. The second one waits for the lock, and finds the step undone.
-            return own.inbox.inTransaction(timeout, db -> {
-                boolean isOpen = db.change(key, StepRecord::touch).record().state() == State.UNDOING;
-                return isOpen ? undo.apply(db::change, own.on(db)) : Verdict.DONE;
+            return own.transactions.run(saga.task, timeout, db -> {
+                boolean isOpen = db.change(saga.forwardKey(), StepRecord::touch).record().state() == State.UNDOING;
+                return endUndo(db::change, saga, isOpen ? own.on(db).run(call.get()) : Verdict.DONE);
             });
         }
-        return undo.apply(inbox::change, (Plain<?>) step);
+        return endUndo(inbox::change, saga, ((Plain<?>) step).run(call.get()));
+    }
+
+    /** Records the result of an undo, and only then that there is nothing more to undo. */
+    private static Verdict endUndo(StepRecord.Store records, SagaDelivery saga, Verdict verdict) {
+        Verdict first = firstResult(records, saga, verdict);
+        records.change(saga.forwardKey(), StepRecord::endUndo);
+        return first;
+    }
+
+    /** Stores the result of an undo under its own key, unless an earlier attempt has. Returns the one that is stored. */
+    private static Verdict firstResult(StepRecord.Store records, SagaDelivery saga, Verdict verdict) {
+        ByteString result = verdict.toResult(true);
+        StepRecord stored = records.change(saga.idempotencyKey(), (before, now) -> before.succeed(result, now)).record();
+        return Verdict.fromResult(Objects.requireNonNullElse(stored.result(), ByteString.EMPTY));
     }
 
     private enum Effect { CERTAIN, IN_DOUBT, NONE }
 
     /** What became of a call that did not end. Throws a retry if that cannot be known yet. */
-    private Effect effect(SagaDelivery saga, StepRecord.Changed begun) {
+    private Effect effect(SagaDelivery saga, StepRecord record, Instant now) {
         // No call has begun for as long as calls have been refused, and each call ends within the timeout.
-        Duration refusedFor = Duration.between(begun.record().undoingSince(), begun.now());
+        Duration refusedFor = Duration.between(record.undoingSince(), now);
         Duration left = refusedFor.isNegative() ? timeout : timeout.minus(refusedFor);
         AskHandler ask = asks.get(saga.task.queue());
         if (ask != null) {
-            Call call = new Call(saga.task, begun.record().epoch(), true, ByteString.EMPTY, deadline());
+            Call call = new Call(saga.task, record.epoch(), true, ByteString.EMPTY, deadline());
             if (limited(call, () -> ask.hadEffect(call))) {
                 return Effect.CERTAIN;
             }

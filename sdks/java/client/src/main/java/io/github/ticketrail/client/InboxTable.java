@@ -16,14 +16,20 @@ import java.time.ZoneOffset;
 import java.util.Locale;
 import java.util.Set;
 import java.util.concurrent.Callable;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
-/** The inbox's statements, in one transaction that someone else ends. They are those of the other SDKs. */
+/** The inbox's statements, in one transaction. They are those of the other SDKs. */
 record InboxTable(Connection connection, Duration lockWait) {
     /** How long the database may take for a statement that waits for no lock. A firewall can forget a connection. */
     static final Duration SILENCE = Duration.ofSeconds(15);
+    /** The rows of processed markers and those of sagas, as the index {@code ticketrail_inbox_age} names them. */
+    static final String MARKERS = "starts_with(key, '|')";
+    static final String SAGAS = "NOT " + MARKERS;
 
+    /** How long the inbox may stand still between two statements of its own. */
+    private static final Duration IDLE = Duration.ofSeconds(60);
     /** Locks the record, and returns it. A new one has the state {@code new}. */
     private static final String LOCK = """
             INSERT INTO ticketrail_inbox AS inbox (key, state) VALUES (?, 'new')
@@ -33,11 +39,12 @@ record InboxTable(Connection connection, Duration lockWait) {
             UPDATE ticketrail_inbox SET state = ?, repeated = ?, epoch = ?, result = ?, undoing_since = ?, changed_at = ?
             WHERE key = ?""";
     private static final String FORGET = """
-            DELETE FROM ticketrail_inbox WHERE changed_at < now() - make_interval(secs => ?) AND key NOT LIKE '|%'
-            AND (state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days')""";
+            WITH deleted AS (DELETE FROM ticketrail_inbox WHERE NOT starts_with(key, '|') AND changed_at < now() - make_interval(secs => ?)
+            AND (state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days') RETURNING key)
+            SELECT count(*) FROM deleted WHERE split_part(key, '|', 4) !~ '^(saga|undo)'""";
     private static final String PRUNE = """
-            DELETE FROM ticketrail_inbox WHERE key IN (SELECT key FROM ticketrail_inbox
-            WHERE key LIKE '|%' AND changed_at < now() - make_interval(secs => ?) LIMIT ? FOR UPDATE SKIP LOCKED)""";
+            DELETE FROM ticketrail_inbox WHERE key = ANY (ARRAY(SELECT key FROM ticketrail_inbox
+            WHERE %s AND changed_at < now() - make_interval(secs => ?) LIMIT %s FOR UPDATE SKIP LOCKED))""";
     private static final String ROLLED_BACK = "expected a handler that throws the error of its failed statement, "
             + "but it went on, and its changes are rolled back; give a statement that may fail a savepoint";
     private static final String ENDED = "expected a handler that leaves its transaction open, but it has ended it";
@@ -51,8 +58,11 @@ record InboxTable(Connection connection, Duration lockWait) {
             SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')""";
     private static final String CLOSE_GUARD = "CLOSE ticketrail_guard";
     private static final String READ_ONLY = "25006";
-    /** The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. */
-    private static final Set<String> OUTAGES = Set.of("080", READ_ONLY, "53", "57P", "58", "XX");
+    /**
+     * The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. It lacks 53200 and 53400, since one
+     * statement can use up the locks, the memory or the temporary files, and would do so at each attempt.
+     */
+    private static final Set<String> OUTAGES = Set.of("080", READ_ONLY, "530", "531", "533", "57P", "58", "XX");
     private static final String CONNECTION_CLOSED = "08003";
     private static final String IN_FAILED_TRANSACTION = "25P02";
     private static final String NO_SUCH_CURSOR = "34000";
@@ -65,32 +75,62 @@ record InboxTable(Connection connection, Duration lockWait) {
         T run() throws SQLException;
     }
 
-    /** Sets up a new transaction. PostgreSQL ends it after {@code idle} without a statement, which frees its records. */
-    static InboxTable begin(Connection connection, Duration idle) throws SQLException {
-        InboxTable db = new InboxTable(connection, idle.plus(SILENCE));
-        // A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
-        db.execute(SILENCE, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; "
-                + "SET LOCAL idle_in_transaction_session_timeout = " + millis(idle) + "; "
-                + "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'");
-        return db;
+    /** Commits what returns, and rolls back what throws. Each failure comes out as a {@link TaskException}. */
+    static <T> T inTransaction(Transactions transactions, Transactions.Work<T> work) {
+        AtomicBoolean isCommitting = new AtomicBoolean();
+        try {
+            return transactions.run(db -> {
+                try {
+                    T result = work.run(db);
+                    isCommitting.set(true);
+                    return result;
+                } catch (TaskException error) {
+                    // A pool would keep a connection to a former primary, which answers but is read-only.
+                    if (isReadOnly(error) && !isWritable(db)) {
+                        db.abort(Runnable::run);
+                    }
+                    throw error;
+                }
+            });
+        } catch (TaskException verdict) {
+            // The inbox has just written, so "read-only" is then of another transaction, in a framework's callback.
+            throw isCommitting.get() && isOutage(verdict) && !isReadOnly(verdict) ? failed(verdict) : verdict;
+        } catch (Exception error) {
+            throw isCommitting.get() ? commitFailed(error) : failed(error);
+        }
     }
 
-    boolean createTable(String schema) throws SQLException {
-        // Two sessions that create the same table at once get an error. So they do it one after the other.
-        return execute(lockWait, "SELECT pg_advisory_xact_lock(hashtext('ticketrail_inbox'));" + schema);
+    /** Sets up a new transaction for a handler. PostgreSQL ends it after {@code idle} without a statement, which frees its records. */
+    static InboxTable begin(Connection connection, Duration idle) throws SQLException {
+        return begin(connection, "", idle);
+    }
+
+    /** Sets up a new transaction in which only the inbox works. It never has a serialization failure. */
+    static InboxTable beginOwn(Connection connection) throws SQLException {
+        return begin(connection, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; ", IDLE);
+    }
+
+    private static InboxTable begin(Connection connection, String level, Duration idle) throws SQLException {
+        InboxTable db = new InboxTable(connection, idle.plus(SILENCE));
+        // A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
+        db.execute(SILENCE, level + "SET LOCAL idle_in_transaction_session_timeout = " + millis(idle) + "; "
+                + "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'");
+        return db;
     }
 
     long forget(Duration keep) throws SQLException {
         try (PreparedStatement delete = connection.prepareStatement(FORGET)) {
             delete.setDouble(1, keep.toMillis() / 1e3);
-            return delete.executeLargeUpdate();
+            try (ResultSet steps = delete.executeQuery()) {
+                steps.next();
+                return steps.getLong(1);
+            }
         }
     }
 
-    int pruneMarkers(Duration keep, int most) throws SQLException {
-        try (PreparedStatement delete = connection.prepareStatement(PRUNE)) {
+    int prune(String rows, Duration keep, int most) throws SQLException {
+        try (PreparedStatement delete = connection.prepareStatement(PRUNE.formatted(rows, most))) {
             delete.setDouble(1, keep.toMillis() / 1e3);
-            delete.setInt(2, most);
             return within(connection, lockWait, delete::executeUpdate);
         }
     }
@@ -134,12 +174,12 @@ record InboxTable(Connection connection, Duration lockWait) {
         return isReadOnly(error) && isWritable(connection);
     }
 
-    static boolean isReadOnly(Throwable error) {
+    private static boolean isReadOnly(Throwable error) {
         return Causes.sqlState(error).equals(READ_ONLY);
     }
 
     /** False also if the transaction is aborted, or does not answer. */
-    static boolean isWritable(Connection connection) {
+    private static boolean isWritable(Connection connection) {
         try (Statement statement = connection.createStatement();
                 ResultSet readOnly = within(connection, SILENCE, () -> statement.executeQuery("SHOW transaction_read_only"))) {
             return readOnly.next() && readOnly.getString(1).equals("off");
@@ -254,7 +294,7 @@ record InboxTable(Connection connection, Duration lockWait) {
     }
 
     /** An error of the inbox counts no failure, unless the handler has caused it: nothing is wrong with the message. */
-    static TaskException failed(Exception error) {
+    private static TaskException failed(Exception error) {
         String state = Causes.sqlState(error);
         if (state.equals(IN_FAILED_TRANSACTION) || state.equals(NO_SUCH_CURSOR)) {
             return TaskException.retry("ROLLED_BACK", state.equals(NO_SUCH_CURSOR) ? ENDED : ROLLED_BACK);
@@ -265,7 +305,7 @@ record InboxTable(Connection connection, Duration lockWait) {
     }
 
     /** A commit checks deferred constraints, and may carry a framework's changes. Those are the handler's. */
-    static TaskException commitFailed(Exception error) {
+    private static TaskException commitFailed(Exception error) {
         String state = Causes.sqlState(error);
         if (state.isEmpty() || isOutage(error) || state.equals(IN_FAILED_TRANSACTION) || UNPREPARED.contains(state)) {
             return failed(error);
@@ -273,7 +313,7 @@ record InboxTable(Connection connection, Duration lockWait) {
         return TaskException.retry(state, String.valueOf(error.getMessage())).because(error);
     }
 
-    static boolean isOutage(Throwable error) {
+    private static boolean isOutage(Throwable error) {
         return OUTAGES.stream().anyMatch(Causes.sqlState(error)::startsWith);
     }
 }

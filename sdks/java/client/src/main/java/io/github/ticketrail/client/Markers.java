@@ -2,52 +2,44 @@ package io.github.ticketrail.client;
 
 import com.google.protobuf.ByteString;
 import io.github.ticketrail.v1.Delivery;
-import java.lang.System.Logger.Level;
 import java.time.Duration;
-import java.util.function.Function;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.function.Supplier;
+import java.util.stream.Stream;
 
 /** Processed markers: a plain handler and the record that its message is done, in one transaction. */
-record Markers(PostgresInbox inbox) {
+final class Markers {
     /** The timeout of a handler, unless its worker has one. It bounds how long a transaction stays open. */
     static final Duration TIMEOUT = Duration.ofSeconds(60);
 
-    private static final long PRUNE_EVERY = 3_600 * Time.SECOND;
-    /** The most markers that one transaction deletes. */
-    private static final int PRUNED = 10_000;
+    private Markers() {}
 
-    /** Locks the marker, and runs the handler unless that says done. */
-    Verdict once(Task task, Duration timeout, Function<InboxTable, Verdict> handler) {
-        String key = key(task);
-        return inbox.inTransaction(timeout, db -> {
+    /** Locks the markers, and runs the handler unless one says done. */
+    static Verdict once(InboxTable db, Task task, Supplier<Verdict> handler) {
+        List<String> begun = new ArrayList<>();
+        ByteString first = null;
+        for (String key : keys(task)) {
             StepRecord marker = db.change(key, (before, now) -> before.begin(task.receiveCount(), now)).record();
             if (marker.state() == StepRecord.State.DONE) {
-                return Verdict.fromResult(marker.result());
+                first = marker.result();
+                break;
             }
-            Verdict verdict = handler.apply(db);
-            ByteString result = verdict.toResult(task.delivery.hasSaga());
-            db.change(key, (before, now) -> before.succeed(result, now));
-            return verdict;
-        });
+            begun.add(key);
+        }
+        ByteString result = first == null ? handler.get().toResult(task.delivery.hasSaga()) : first;
+        begun.forEach(key -> db.change(key, (before, now) -> before.succeed(result, now)));
+        return Verdict.fromResult(result);
     }
 
-    /** No namespace is empty, so it is no step's key. Another cluster gives out the same ids, but at other times. */
-    private static String key(Task task) {
+    /**
+     * No namespace is empty, so these are no step's keys. Another cluster gives out the same ids, but at other times. A row of the
+     * outbox that is resent arrives as a new message, so it has a marker of its own.
+     */
+    private static List<String> keys(Task task) {
         Delivery delivery = task.delivery;
         var first = delivery.hasFirstEnqueuedAt() ? delivery.getFirstEnqueuedAt() : delivery.getMessage().getEnqueuedAt();
-        return "|" + task.wire.namespace + "|" + task.queue() + "|" + task.id() + "|" + Wire.instant(first).toEpochMilli();
-    }
-
-    /** Deletes old markers now, and then every hour, until the thread is interrupted. */
-    void keepPruning() {
-        long pause;
-        do {
-            pause = PRUNE_EVERY;
-            try {
-                pause = inbox.pruneMarkers(PRUNED) == PRUNED ? 0 : pause;
-            } catch (IllegalStateException error) {
-                Level level = Thread.currentThread().isInterrupted() ? Level.DEBUG : Level.WARNING;
-                Log.LOG.log(level, "old processed markers are not deleted yet: " + error.getMessage());
-            }
-        } while (Time.sleep(pause));
+        return Stream.concat(Stream.of(task.id() + "|" + Wire.instant(first).toEpochMilli()), Stream.ofNullable(task.outboxRow))
+                .map(name -> "|" + task.wire.namespace + "|" + task.queue() + "|" + name).toList();
     }
 }

@@ -40,25 +40,32 @@ public final class Outbox {
     }
 
     /**
-     * Returns the SQL that creates the outbox, for your own migrations. It is also the resource
-     * {@code io/github/ticketrail/client/outbox.sql}. It fails if the outbox exists.
+     * Returns the SQL that creates or upgrades the outbox, for your own migrations. It is one statement, and also the resource
+     * {@code io/github/ticketrail/client/install-outbox.sql}.
      */
     public static String schema() {
         return Schemas.OUTBOX.sql();
     }
 
     /**
-     * Creates the outbox and the table of the {@link PostgresInbox}, unless they exist. Several programs may call this at once.
+     * Creates the outbox and the table of the {@link PostgresInbox}, or what they lack. Several programs may call this at once.
      *
      * @throws OutboxException if the database refuses it, or does not answer
      */
     public static void install(DataSource database) {
-        Schemas.install(new JdbcTransactions(database)::run);
+        // A transaction for each, since a running handler may hold a lock on one table and wait for the other.
+        install(work -> new JdbcTransactions(database).run(db -> work.run(InboxTable.beginOwn(db).connection())));
     }
 
     /** As {@link #install(DataSource)}, in the open transaction of a connection, such as that of a migration. */
     public static void install(Connection transaction) {
-        Schemas.install(work -> work.run(transaction));
+        install(work -> work.run(transaction));
+    }
+
+    private static void install(Transaction transaction) {
+        for (Schemas schema : Schemas.values()) {
+            OutboxTable.join(transaction, "install the table " + schema.table, schema::install);
+        }
     }
 
     /** Returns an outbox for servers whose {@code max_body_bytes} is not the default of 1 MiB. This one stays as it is. */

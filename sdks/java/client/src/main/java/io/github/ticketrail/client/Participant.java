@@ -4,6 +4,7 @@ import java.time.Duration;
 import java.util.HashMap;
 import java.util.Map;
 import java.util.function.Function;
+import org.jspecify.annotations.Nullable;
 
 /**
  * Builds a worker that carries out steps of sagas, and undoes them. Messages come at least once, and an undo can overtake its
@@ -63,7 +64,7 @@ public final class Participant extends WorkerBuilder<Participant> {
 
     /** As {@link #stepInTransaction(String, Class, TransactionHandler)}, for a generic type. */
     public <T> Participant stepInTransaction(String queue, TypeRef<T> type, TransactionHandler<T> handler) {
-        return add(new Place(queue, false), new Contract.InTransaction<>(type, handler, postgres(queue)));
+        return add(new Place(queue, false), new Contract.InTransaction<>(type, handler, transactions(queue, handler)));
     }
 
     /** As {@link #undo(String, Class, StepHandler)}, but the handler's changes and the record of the undo are one transaction. */
@@ -73,7 +74,7 @@ public final class Participant extends WorkerBuilder<Participant> {
 
     /** As {@link #undoInTransaction(String, Class, TransactionHandler)}, for a generic type. */
     public <T> Participant undoInTransaction(String queue, TypeRef<T> type, TransactionHandler<T> handler) {
-        return add(new Place(queue, true), new Contract.InTransaction<>(type, handler, postgres(queue)));
+        return add(new Place(queue, true), new Contract.InTransaction<>(type, handler, transactions(queue, handler)));
     }
 
     /**
@@ -94,9 +95,9 @@ public final class Participant extends WorkerBuilder<Participant> {
         return this;
     }
 
-    private PostgresInbox postgres(String queue) {
+    private HandlerTransactions transactions(String queue, TransactionHandler<?> handler) {
         if (inbox instanceof PostgresInbox postgres) {
-            return postgres;
+            return postgres.transactionsOf(handler);
         }
         throw new IllegalArgumentException("expected a PostgresInbox for the transactions of " + queue + ", but it is in memory");
     }
@@ -112,6 +113,11 @@ public final class Participant extends WorkerBuilder<Participant> {
     @Override
     Participant self() {
         return this;
+    }
+
+    @Override
+    @Nullable Runnable upkeep() {
+        return inbox instanceof PostgresInbox postgres ? postgres::keepPruningSagas : null;
     }
 
     @Override

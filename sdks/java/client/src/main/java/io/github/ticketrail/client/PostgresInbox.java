@@ -1,9 +1,8 @@
 package io.github.ticketrail.client;
 
+import io.github.ticketrail.client.internal.ChoosesTransactions;
 import java.sql.SQLException;
 import java.time.Duration;
-import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.function.Function;
 import javax.sql.DataSource;
 
 /**
@@ -11,14 +10,14 @@ import javax.sql.DataSource;
  * Your program brings the JDBC driver, and a pool with a connection for each handler.
  *
  * <p>It works through a pooler in transaction mode. If that keeps no prepared statements, give the driver
- * {@code prepareThreshold=0}. Its transactions are {@code READ COMMITTED}, and are on disk when they end, whatever the defaults
- * of the database say.
+ * {@code prepareThreshold=0}. Its transactions are on disk when they end, whatever the defaults of the database say.
+ *
+ * <p>A handler's transaction has the isolation level of its connection: that of your pool, or else the database's default. After a
+ * serialization failure, the transaction and its handler run again, up to 20 times within the timeout.
  */
 public final class PostgresInbox extends Inbox {
-    /** How long the inbox may stand still between two statements of its own. */
-    private static final Duration IDLE = Duration.ofSeconds(60);
-
     private final Transactions transactions;
+    private final Pruning pruning = new Pruning();
     private volatile Duration keepMarkers = Duration.ofDays(30);
 
     private PostgresInbox(Transactions transactions) {
@@ -36,8 +35,8 @@ public final class PostgresInbox extends Inbox {
     }
 
     /**
-     * Returns the SQL that creates the table, for your own migrations. It is also the resource
-     * {@code io/github/ticketrail/client/postgres.sql}.
+     * Returns the SQL that creates or upgrades the table, for your own migrations. It is one statement, and also the resource
+     * {@code io/github/ticketrail/client/install-inbox.sql}.
      */
     public static String schema() {
         return Schemas.INBOX.sql();
@@ -54,18 +53,18 @@ public final class PostgresInbox extends Inbox {
     }
 
     /**
-     * Creates the table, unless it exists. Several workers may call this at once.
+     * Creates the table, or what it lacks. Several workers may call this at once.
      *
      * @throws IllegalStateException if the database refuses it, or does not answer
      */
     public void createTable() {
-        administer("create", db -> db.createTable(schema()));
+        administer("create", db -> Schemas.INBOX.install(db.connection()));
     }
 
     /**
-     * Forgets the records that last changed longer than {@code keep} ago, and returns how many. Call it about once a day, with
-     * more than the longest saga takes, such as 30 days. Records of calls that did not end are kept for at least 400 days.
-     * Processed markers stay: their workers delete them.
+     * Forgets the steps that last changed longer than {@code keep} ago, and returns how many. A participant does that by itself after
+     * 400 days. To keep the table smaller, call this about once a day, with more than your longest saga plus the age of the oldest
+     * backup that you would restore. Records of calls that did not end are kept for at least 400 days. Processed markers stay.
      *
      * @throws IllegalStateException if the database refuses it, or does not answer
      */
@@ -75,7 +74,19 @@ public final class PostgresInbox extends Inbox {
     }
 
     int pruneMarkers(int most) {
-        return administer("clean", db -> db.pruneMarkers(keepMarkers, most));
+        return administer("clean", db -> db.prune(InboxTable.MARKERS, keepMarkers, most));
+    }
+
+    void keepPruningMarkers() {
+        pruning.keepRunning(this::pruneMarkers);
+    }
+
+    void keepPruningSagas() {
+        pruning.keepRunning(most -> administer("clean", db -> db.prune(InboxTable.SAGAS, StepRecord.LONGEST_KEPT, most)));
+    }
+
+    HandlerTransactions transactionsOf(Object handler) {
+        return new HandlerTransactions(handler instanceof ChoosesTransactions own ? own.choose(transactions) : transactions);
     }
 
     private interface Work<T> {
@@ -84,7 +95,7 @@ public final class PostgresInbox extends Inbox {
 
     private <T> T administer(String what, Work<T> work) {
         try {
-            return transactions.run(db -> work.run(InboxTable.begin(db, IDLE)));
+            return transactions.run(db -> work.run(InboxTable.beginOwn(db)));
         } catch (Exception error) {
             throw new IllegalStateException(
                     "expected to " + what + " the table ticketrail_inbox, but " + error.getMessage(), error);
@@ -93,32 +104,6 @@ public final class PostgresInbox extends Inbox {
 
     @Override
     StepRecord.Changed change(String key, StepRecord.Change change) {
-        return inTransaction(IDLE, db -> db.change(key, change));
-    }
-
-    /** Commits what returns, and rolls back what throws. PostgreSQL ends a transaction that stands still for {@code idle}. */
-    <T> T inTransaction(Duration idle, Function<InboxTable, T> work) {
-        AtomicBoolean isCommitting = new AtomicBoolean();
-        try {
-            return transactions.run(db -> {
-                try {
-                    T result = work.apply(InboxTable.begin(db, idle));
-                    isCommitting.set(true);
-                    return result;
-                } catch (TaskException error) {
-                    // A pool would keep a connection to a former primary, which answers but is read-only.
-                    if (InboxTable.isReadOnly(error) && !InboxTable.isWritable(db)) {
-                        db.abort(Runnable::run);
-                    }
-                    throw error;
-                }
-            });
-        } catch (TaskException verdict) {
-            // The inbox has just written, so "read-only" is then of another transaction, in a framework's callback.
-            boolean isOutage = isCommitting.get() && InboxTable.isOutage(verdict) && !InboxTable.isReadOnly(verdict);
-            throw isOutage ? InboxTable.failed(verdict) : verdict;
-        } catch (Exception error) {
-            throw isCommitting.get() ? InboxTable.commitFailed(error) : InboxTable.failed(error);
-        }
+        return InboxTable.inTransaction(transactions, db -> InboxTable.beginOwn(db).change(key, change));
     }
 }

@@ -82,7 +82,7 @@ public final class Queue {
 
     /** As {@link #workerInTransaction(PostgresInbox, Class, DatabaseHandler)}, for a generic type. */
     public <T> Worker.Builder workerInTransaction(PostgresInbox inbox, TypeRef<T> type, DatabaseHandler<T> handler) {
-        return new Worker.Builder(client, name, new Markers(inbox), type, handler);
+        return new Worker.Builder(client, name, inbox, type, handler);
     }
 
     private EnqueueRequest request(List<?> messages, Headers headers) {

@@ -38,14 +38,17 @@ public sealed class SagaDelivery permits Call {
         return work.getUndo();
     }
 
-    /** Returns a key that is the same for each attempt, and differs between a step and its undo. Pass it to the other side. */
+    /**
+     * Returns a key that is the same for each attempt, and differs between a step and its undo. Pass it to the other side. In a
+     * {@link Participant}, a later saga with the same id gets other keys, for as long as the inbox remembers the earlier one.
+     */
     public String idempotencyKey() {
-        return key(isUndo() ? "undo" : "do");
+        return key((isUndo() ? "undo" : "do") + task.keySuffix);
     }
 
     /** Returns the idempotency key of the step: in an undo, that of the call that is undone. */
     public String forwardKey() {
-        return key("do");
+        return key("do" + task.keySuffix);
     }
 
     /** Returns the index of the item, in an inner step of an {@code each}. The body is then the item. */
@@ -77,7 +80,7 @@ public sealed class SagaDelivery permits Call {
         }
     }
 
-    private String key(String direction) {
-        return String.join("|", work.getSaga().getNamespace(), definition(), step(), direction, sagaId());
+    String key(String kind) {
+        return String.join("|", work.getSaga().getNamespace(), definition(), step(), kind, sagaId());
     }
 }

@@ -3,18 +3,32 @@ package io.github.ticketrail.client;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.UncheckedIOException;
+import java.lang.System.Logger.Level;
 import java.nio.charset.StandardCharsets;
 import java.sql.Connection;
 import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.SQLWarning;
+import java.sql.Savepoint;
 import java.sql.Statement;
+import java.util.Set;
 
-/** The SDK's tables. All SDKs take their locks in this order. */
+/**
+ * The SDK's tables, in the order in which all SDKs install them.
+ *
+ * <p>The resources {@code postgres.sql} and {@code outbox.sql} are the tables of 0.3.0, and must never change: applications name them
+ * in migrations, whose tools keep a checksum or split them at each semicolon.
+ */
 enum Schemas {
-    OUTBOX("ticketrail_outbox", "outbox.sql"),
-    INBOX("ticketrail_inbox", "postgres.sql");
+    INBOX("ticketrail_inbox", "install-inbox.sql"),
+    OUTBOX("ticketrail_outbox", "install-outbox.sql");
 
-    private final String table;
+    /** The SQLSTATEs of a missing privilege, and of a read-only transaction. */
+    private static final Set<String> NOT_ALLOWED = Set.of("42501", "25006");
+    /** That of {@code RAISE WARNING}. The driver also reports notices as warnings. */
+    private static final String WARNING = "01000";
+
+    final String table;
     private final String resource;
 
     Schemas(String table, String resource) {
@@ -30,26 +44,33 @@ enum Schemas {
         }
     }
 
-    static void install(Outbox.Transaction transaction) {
-        OutboxTable.join(transaction, "create the tables ticketrail_outbox and ticketrail_inbox", db -> {
-            for (Schemas schema : values()) {
-                schema.createIfMissing(db);
+    /** Creates, upgrades or repairs the table in the open transaction. It sets no timeout: the index of a large table takes its time. */
+    Connection install(Connection db) throws SQLException {
+        Savepoint before = db.setSavepoint();
+        try (Statement statement = db.createStatement()) {
+            statement.execute(sql());
+            for (SQLWarning warning = statement.getWarnings(); warning != null; warning = warning.getNextWarning()) {
+                Log.LOG.log(WARNING.equals(warning.getSQLState()) ? Level.WARNING : Level.DEBUG, warning.getMessage());
             }
-            return db;
-        });
+        } catch (SQLException error) {
+            // PostgreSQL refuses even CREATE TABLE IF NOT EXISTS to a user who may not create tables.
+            if (!NOT_ALLOWED.contains(Causes.sqlState(error))) {
+                throw error;
+            }
+            db.rollback(before);
+            if (!exists(db)) {
+                throw error;
+            }
+            Log.LOG.log(Level.WARNING, table + " is not upgraded: " + error.getMessage());
+        }
+        db.releaseSavepoint(before);
+        return db;
     }
 
-    /** PostgreSQL refuses even CREATE TABLE IF NOT EXISTS to a user who may not create tables. */
-    private void createIfMissing(Connection db) throws SQLException {
-        try (Statement statement = db.createStatement()) {
-            statement.execute("SELECT pg_advisory_xact_lock(hashtext('" + table + "'))");
-            boolean isMissing;
-            try (ResultSet found = statement.executeQuery("SELECT to_regclass('" + table + "') IS NULL")) {
-                isMissing = found.next() && found.getBoolean(1);
-            }
-            if (isMissing) {
-                statement.execute(sql());
-            }
+    private boolean exists(Connection db) throws SQLException {
+        try (Statement statement = db.createStatement();
+                ResultSet found = statement.executeQuery("SELECT to_regclass('" + table + "') IS NOT NULL")) {
+            return found.next() && found.getBoolean(1);
         }
     }
 }

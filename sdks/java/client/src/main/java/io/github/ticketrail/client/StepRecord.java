@@ -1,6 +1,7 @@
 package io.github.ticketrail.client;
 
 import com.google.protobuf.ByteString;
+import java.time.Duration;
 import java.time.Instant;
 import org.jspecify.annotations.Nullable;
 
@@ -23,9 +24,16 @@ record StepRecord(
         StepRecord apply(StepRecord before, Instant now);
     }
 
+    /** An inbox, or one of its transactions. */
+    interface Store {
+        Changed change(String key, Change change);
+    }
+
     /** A record after a change, and the inbox's time of that. */
     record Changed(StepRecord record, Instant now) {}
 
+    /** How long PostgreSQL keeps a record: a month longer than a saga's longest deadline. */
+    static final Duration LONGEST_KEPT = Duration.ofDays(400);
     static final StepRecord NONE = new StepRecord(State.NEW, false, 0, null, null, Instant.EPOCH);
 
     private static StepRecord plain(State state, long epoch, Instant now) {
@@ -58,6 +66,12 @@ record StepRecord(
     /** The call with this epoch certainly had no effect. An earlier one may have had one all the same. */
     StepRecord fail(long call, Instant now) {
         return state == State.NEW || (state == State.BEGUN && !repeated && epoch == call) ? plain(State.FAILED, call, now) : this;
+    }
+
+    /** The record that an undo goes by. That of a saga which started long ago may have been pruned, so none is no proof there. */
+    StepRecord orPruned(@Nullable Instant startedAt, Instant now) {
+        boolean isInDoubt = state == State.NEW && startedAt != null && now.isAfter(startedAt.plus(LONGEST_KEPT));
+        return isInDoubt ? new StepRecord(State.BEGUN, true, 0, null, null, now) : this;
     }
 
     /** A worker wants to undo the step. From now on, calls are refused, even if none was made. */

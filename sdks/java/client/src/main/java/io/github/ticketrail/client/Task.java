@@ -6,20 +6,35 @@ import io.github.ticketrail.v1.EventHeader;
 import java.time.Instant;
 import java.util.Map;
 import java.util.Optional;
+import org.jspecify.annotations.Nullable;
 
 /** What a handler gets beside the decoded body: the message, its counters, and whether to stop. */
 public final class Task {
     private static final int PROGRESS_BYTES = 1 << 10;
+    /** The relay names a row of the outbox in it: its UUID, a space, and its queue or topic. */
+    private static final String ROW_HEADER = "ticketrail-row";
 
     final Delivery delivery;
     final Cancellation cancellation;
     final Wire wire;
+    /** The UUID of the outbox's row that has sent the message to this queue. */
+    final @Nullable String outboxRow;
+    /** What tells the keys of this saga from those of an earlier one with its id. {@link Owner} sets it. */
+    volatile String keySuffix = "";
     /** The last progress of this attempt; empty if there is none. */
     volatile ByteString progress = ByteString.EMPTY;
     private volatile boolean hidesEarlierProgress;
 
     Task(Delivery delivery, Cancellation cancellation, Wire wire) {
-        this.delivery = delivery;
+        var message = delivery.getMessage();
+        String[] row = message.getHeadersOrDefault(ROW_HEADER, "").split(" ", 2);
+        boolean isItsOwn = row.length == 2 && (message.hasEvent()
+                ? row[1].equals(message.getEvent().getTopic()) && !message.getEvent().getReplayed()
+                : row[1].equals(message.getQueue()));
+        outboxRow = isItsOwn ? row[0] : null;
+        // No handler may pass the header on.
+        this.delivery = message.containsHeaders(ROW_HEADER)
+                ? delivery.toBuilder().setMessage(message.toBuilder().removeHeaders(ROW_HEADER)).build() : delivery;
         this.cancellation = cancellation;
         this.wire = wire;
     }

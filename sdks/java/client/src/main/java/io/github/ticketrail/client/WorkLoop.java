@@ -1,5 +1,6 @@
 package io.github.ticketrail.client;
 
+import io.github.ticketrail.client.internal.Advances;
 import io.github.ticketrail.client.internal.StartingWorkers;
 import io.github.ticketrail.v1.ReceiveRequest;
 import io.github.ticketrail.v1.ReceiveResponse;
@@ -260,7 +261,7 @@ final class WorkLoop {
 
     private void rest() {
         long until = System.nanoTime() + REST;
-        while (!isStopping() && !Time.isOver(until)) {
+        while (!isStopping() && !Time.isOver(until) && !Advances.isRunning(calls.addresses())) {
             LockSupport.parkNanos(Math.min(RETRY_DELAY, Time.left(until)));
         }
     }

@@ -165,16 +165,17 @@ public final class Worker implements AutoCloseable {
             };
         }
 
-        <T> Builder(TicketrailClient client, String queue, Markers markers, TypeRef<T> type, DatabaseHandler<T> handler) {
+        <T> Builder(TicketrailClient client, String queue, PostgresInbox inbox, TypeRef<T> type, DatabaseHandler<T> handler) {
             super(client);
             queues.add(queue);
             timeout = Markers.TIMEOUT;
-            upkeep = markers::keepPruning;
-            handling = (task, limit) -> {
+            upkeep = inbox::keepPruningMarkers;
+            HandlerTransactions transactions = inbox.transactionsOf(handler);
+            handling = (task, limit) -> transactions.run(task, limit, db -> Markers.once(db, task, () -> {
+                // For each run, since an earlier one may have changed it.
                 T body = task.body(type);
-                return markers.once(task, limit, db -> limited(
-                        task, limit, () -> db.guarded(task, () -> Returned.finished(handler.handle(body, task, db.connection())))));
-            };
+                return limited(task, limit, () -> db.guarded(task, () -> Returned.finished(handler.handle(body, task, db.connection()))));
+            }));
         }
 
         /** Works on another queue too; at most 15 more. The messages of earlier queues come first. */

@@ -35,6 +35,14 @@ class CheckoutTest {
         assertEquals(read("crates/client/src/outbox/schema.sql"), Outbox.schema());
     }
 
+    /** Applications name them in migrations, whose tools keep a checksum. */
+    @Test
+    void theReleasedResourcesNeverChange() throws IOException {
+        String resources = "sdks/java/client/src/main/resources/io/github/ticketrail/client/";
+        assertEquals(read("cluster-tests/fixtures/schemas/inbox-0.3.0.sql"), read(resources + "postgres.sql"));
+        assertEquals(read("cluster-tests/fixtures/schemas/outbox-0.3.0.sql"), read(resources + "outbox.sql"));
+    }
+
     @Test
     void theVersionIsThatOfTheWorkspace() throws IOException {
         String version = found("(?m)^version = \"(.*)\"", "Cargo.toml").get(0);
@@ -51,7 +59,7 @@ class CheckoutTest {
 
     @Test
     void theSpringPageShowsTheShopsTestConfiguration() throws IOException {
-        String shown = found("(?s)```java\n(@TestConfiguration.*?)```", "docs/how-to/use-with-spring-boot.md").get(0);
+        String shown = found("(?s)```java\n(@SpringBootTest.*?class ShopTest \\{)", "docs/how-to/use-with-spring-boot.md").get(0);
         String test = read("sdks/java/examples/shop/src/test/java/shop/ShopTest.java");
         assertTrue(test.replaceAll("\\s", "").contains(shown.replaceAll("\\s", "")), shown);
     }

@@ -61,6 +61,36 @@ class ClockTest {
     }
 
     @Test
+    void theWaitOfAnUndoInDoubtIsSkipped() {
+        server.apply("saga: doubt\ndeadline: 15m\nsteps: [{ name: pay, queue: doubt.pay, undo: doubt.void, retry: { max_attempts: 1 } }]");
+        Worker worker = client.participant(Inbox.memory()).timeout(Duration.ofMinutes(10))
+                .step("doubt.pay", String.class, (item, call) -> new IllegalStateException("503"))
+                .undo("doubt.void", String.class, (item, call) -> null)
+                .start();
+        try (worker) {
+            client.saga("doubt").start("d-1", "mug");
+            server.advance(Duration.ofHours(1), PATIENCE);
+            assertEquals(SagaInfo.Phase.COMPENSATED, client.saga("doubt").get("d-1").phase());
+        }
+    }
+
+    @Test
+    void noSlotRestsWhileTimeIsSkipped() {
+        int holds = 30;
+        AtomicInteger attempts = new AtomicInteger();
+        Worker worker = client.queue("held")
+                .worker(String.class, (body, task) -> attempts.incrementAndGet() > holds ? null : TaskException.unavailable("down"))
+                .concurrency(1).start();
+        try (worker) {
+            client.queue("held").send("a");
+            long restsEnd = System.nanoTime() + (holds - 1) * Time.SECOND;
+            server.advance(Duration.ofHours(1), PATIENCE);
+            assertEquals(holds + 1, attempts.get());
+            assertFalse(Time.isOver(restsEnd));
+        }
+    }
+
+    @Test
     void anAdvanceDoesNotOvertakeAWorkerThatIsSlowToStart() {
         server.apply("saga: slow\ndeadline: 15m\nsteps: [{ name: a, queue: slow.a, undo: slow.undo }, { name: b, signal: true }]");
         client.saga("slow").start("s-1", "mug");

@@ -3,6 +3,7 @@ package io.github.ticketrail.client;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.SerializationFeature;
@@ -13,16 +14,16 @@ import io.github.ticketrail.v1.Delivery;
 import io.github.ticketrail.v1.NewMessage;
 import io.opentelemetry.api.trace.Span;
 import java.io.IOException;
-import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.LocalDate;
-import java.util.LinkedHashMap;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.Callable;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.function.BiFunction;
@@ -58,10 +59,11 @@ class HandlerTest {
 
     @Test
     void equalMapsHaveEqualBytes() {
-        Map<String, Integer> backwards = new LinkedHashMap<>();
-        backwards.put("b", 2);
-        backwards.put("a", 1);
-        assertEquals("{\"a\":1,\"b\":2}", new Bodies(null).encode(backwards).toStringUtf8());
+        Map<String, Integer> roomy = new HashMap<>(1_024);
+        roomy.putAll(Map.of("b", 2, "q", 3, "a", 1));
+        for (Map<String, Integer> map : List.of(roomy, new HashMap<>(roomy), Map.copyOf(roomy))) {
+            assertEquals("{\"a\":1,\"b\":2,\"q\":3}", new Bodies(null).encode(map).toStringUtf8());
+        }
     }
 
     @Test
@@ -127,21 +129,36 @@ class HandlerTest {
     }
 
     @Test
+    void aJobWithANameIsData() {
+        record Mail(String to) implements Callable<String> {
+            @Override
+            public String call() {
+                return "sent to " + to;
+            }
+        }
+        assertEquals(Optional.of("sent to ann"),
+                TestTask.of(new Mail("ann")).run(Mail.class, (mail, task) -> mail.call()).output(String.class));
+        Runnable nameless = new Runnable() {
+            @Override
+            public void run() {}
+        };
+        String why = assertThrows(IllegalArgumentException.class, () -> new Bodies(null).encode(nameless)).getMessage();
+        assertTrue(why.contains("expected data"), why);
+    }
+
+    @Test
     void anErrorAsTheOutputOfACommitIsThrown() {
         Output both = Output.of(TaskException.permanent("NO", "no")).with(Commit.create().enqueue("mail", "m"));
         assertEquals("PERMANENT NO no", TestTask.of("a").run(String.class, (body, task) -> both).toString());
     }
 
     @Test
-    void aNumberKeepsItsDigits() {
+    void aFractionIsNotCutOff() {
         assertEquals("DECODE", raw("19.99").run(BigInteger.class, (cents, task) -> cents).code());
         assertEquals(Optional.of(5), raw("5.0").run(BigInteger.class, (cents, task) -> cents).output(Integer.class));
         assertEquals(Optional.of(5), raw("5.0").run(Integer.class, (cents, task) -> cents).output(Integer.class));
         assertEquals("DECODE", raw("19.99").run(Integer.class, (cents, task) -> cents).code());
         assertEquals("DECODE", raw("[19.99]").run(long[].class, (cents, task) -> cents).code());
-        ByteString numbers = ByteString.copyFromUtf8("[0.1, 12345678901234567.89]");
-        assertEquals(
-                List.of(0.1, new BigDecimal("12345678901234567.89")), new Bodies(null).decode(numbers, "", TypeRef.of(Object.class)));
     }
 
     @Test

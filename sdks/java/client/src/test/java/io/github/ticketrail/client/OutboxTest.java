@@ -72,6 +72,31 @@ class OutboxTest {
     }
 
     @Test
+    void theTestServersOfOneDatabaseShareANodeUntilTheLastIsClosed() throws Exception {
+        try (Connection own = Postgres.create("shared").getConnection(); TestServer first = TestServer.start(Postgres.url("shared"))) {
+            try (TestServer second = TestServer.start(Postgres.url("shared").replace("user=test&", ""), "test", null)) {
+                assertEquals(first.address(), second.address());
+            }
+            own.setAutoCommit(false);
+            first.client().outbox(own).queue("mail").send("a");
+            own.commit();
+            first.advance(Duration.ZERO, Duration.ofSeconds(60));
+            assertEquals(1, first.client().queue("mail").counts().ready());
+        }
+        try (TestServer next = TestServer.start(Postgres.url("shared"))) {
+            assertThrows(RefusedException.class, () -> next.client().queue("mail").counts());
+        }
+    }
+
+    @Test
+    void anInstallFailsWithoutThePrivilegeOnlyIfATableIsMissing() throws SQLException {
+        Postgres.sql(db, "CREATE ROLE clerk; REVOKE CREATE ON SCHEMA public FROM PUBLIC; SET LOCAL ROLE clerk");
+        Outbox.install(db);
+        Postgres.sql(db, "RESET ROLE; DROP TABLE ticketrail_inbox; SET LOCAL ROLE clerk");
+        assertTrue(assertThrows(OutboxException.class, () -> Outbox.install(db)).getMessage().contains("permission denied"));
+    }
+
+    @Test
     void aConnectionWithoutATransactionIsRefused() throws SQLException {
         Executable send = () -> outbox.queue("mail").send("a");
         db.setAutoCommit(true);

@@ -64,6 +64,16 @@ class ParticipantTest {
     }
 
     @Test
+    void eachAckOfAnUndoCarriesItsFirstCommit() {
+        AtomicInteger refunds = new AtomicInteger();
+        Participant participant = client.participant(inbox).step("charge", String.class, (input, call) -> null)
+                .undo("refund", String.class, (input, call) -> Commit.create().enqueue("refunds", refunds.incrementAndGet()));
+        STEP.run(participant);
+        UNDO.run(participant);
+        assertEquals(List.of(1), UNDO.run(participant).enqueued("refunds", Integer.class));
+    }
+
+    @Test
     void aResultThatIsTooLargeForTheInboxBlamesItsLargePart() {
         Commit large = Commit.create().enqueue("mail", new byte[600_000]).enqueue("mail", new byte[600_000]);
         assertEquals("COMMIT", STEP.run(charging((input, call) -> Output.of(1).with(large))).code());

@@ -16,6 +16,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.function.BiFunction;
 import java.util.function.Function;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
@@ -61,7 +62,7 @@ class PostgresInboxTest {
             return sql(db, "SHOW transaction_isolation") + ", " + sql(db, "SHOW synchronous_commit");
         });
         STEP.run(participant);
-        assertEquals(Optional.of("read committed, on"), STEP.run(participant).output(String.class));
+        assertEquals(Optional.of("serializable, on"), STEP.run(participant).output(String.class));
         assertEquals(List.of("1", "done"), List.of(sql("SELECT count(*) FROM stock"), sql("SELECT state FROM ticketrail_inbox")));
     }
 
@@ -178,6 +179,36 @@ class PostgresInboxTest {
     }
 
     @Test
+    void aResentRowMeetsItsMarkerAndNoHandlerSeesItsHeader() {
+        List<Map<String, String>> seen = new CopyOnWriteArrayList<>();
+        Worker.Builder worker = client.queue("stock").workerInTransaction(inbox, String.class, (item, task, db) -> {
+            seen.add(task.headers());
+            return task.id();
+        });
+        BiFunction<String, String, String> deliver =
+                (id, row) -> TestTask.of("a").id(id).header("ticketrail-row", row).run(worker).output(String.class).orElseThrow();
+        assertEquals(List.of("m1", "m1", "m3"),
+                List.of(deliver.apply("m1", "u-1 stock"), deliver.apply("m2", "u-1 stock"), deliver.apply("m3", "u-1 elsewhere")));
+        assertEquals(List.of(Map.of(), Map.of()), seen);
+    }
+
+    @Test
+    void aParticipantPrunesTheRecordsOfSagas() throws Exception {
+        sql("INSERT INTO ticketrail_inbox (key, state, changed_at) SELECT key, 'begun', now() - days * interval '1 day' "
+                + "FROM (VALUES ('|marker', 401), ('old', 401), ('young', 399)) AS rows (key, days)");
+        Thread upkeep = new Thread(participant.upkeep());
+        upkeep.start();
+        try {
+            Poll.until("the next hour's wait", () -> upkeep.getState() == Thread.State.TIMED_WAITING
+                    && Stream.of(upkeep.getStackTrace()).anyMatch(frame -> frame.getClassName().equals(Time.class.getName())));
+            assertEquals("young |marker", sql("SELECT string_agg(key, ' ' ORDER BY key) FROM ticketrail_inbox"));
+        } finally {
+            upkeep.interrupt();
+            upkeep.join();
+        }
+    }
+
+    @Test
     void markersHaveTheirOwnRetention() throws SQLException {
         sql("INSERT INTO ticketrail_inbox (key, state, changed_at) SELECT key, 'done', now() - days * interval '1 day' "
                 + "FROM (VALUES ('|young', 6), ('|old', 8), ('|older', 9), ('step', 8)) AS rows (key, days)");
@@ -190,7 +221,8 @@ class PostgresInboxTest {
     @Test
     void onlyOldRecordsThatHaveEndedAreForgotten() throws SQLException {
         sql("INSERT INTO ticketrail_inbox (key, state, changed_at) VALUES ('new', 'done', now()), "
-                + "('old', 'done', now() - interval '31 days'), ('open', 'begun', now() - interval '31 days')");
+                + "('old', 'done', now() - interval '31 days'), ('open', 'begun', now() - interval '31 days'), "
+                + "('a|b|c|saga|d', 'done', now() - interval '31 days'), ('a|b|c|undo@1|d', 'done', now() - interval '31 days')");
         assertEquals(1, inbox.forget(Duration.ofDays(30)));
         assertEquals("new open", sql("SELECT string_agg(key, ' ' ORDER BY key) FROM ticketrail_inbox"));
     }

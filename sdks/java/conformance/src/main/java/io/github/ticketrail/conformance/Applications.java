@@ -11,6 +11,7 @@ import io.github.ticketrail.client.ScheduleInfo;
 import io.github.ticketrail.client.ScheduleSpec;
 import io.github.ticketrail.client.TicketrailClient;
 import java.sql.Connection;
+import java.sql.Statement;
 import java.time.ZoneId;
 import java.util.concurrent.Executors;
 
@@ -47,13 +48,17 @@ record Applications(TicketrailClient client) {
             if (end.equals("closed")) {
                 // This commits. After commit() alone, JDBC has begun the next transaction.
                 db.setAutoCommit(true);
+            } else if (end.equals("raw_rollback")) {
+                try (Statement statement = db.createStatement()) {
+                    statement.execute("ROLLBACK");
+                }
             }
             for (JsonNode call : command.get("calls")) {
                 Json.traced(call, Executors.callable(() -> write(outbox, call)));
             }
             if (end.equals("commit")) {
                 db.commit();
-            } else if (end.equals("rollback")) {
+            } else if (end.endsWith("rollback")) {
                 db.rollback();
             }
         }

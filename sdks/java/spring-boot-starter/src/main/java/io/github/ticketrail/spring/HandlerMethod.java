@@ -122,7 +122,8 @@ final class HandlerMethod {
             };
         }
         try {
-            return invocable.invoke(bean, values);
+            // A client of the application's own lacks the hook.
+            return LogContext.around(task, () -> invocable.invoke(bean, values));
         } catch (InvocationTargetException thrown) {
             ReflectionUtils.rethrowException(thrown.getTargetException());
             throw thrown;

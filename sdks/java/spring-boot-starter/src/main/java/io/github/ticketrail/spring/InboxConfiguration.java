@@ -39,13 +39,12 @@ class InboxConfiguration {
         Transactions transactions =
                 own.getIfAvailable(() -> SpringTransactions.ofOnly(databases, managers, "the inbox", WorkerFinder.NO_INBOX));
         PostgresInbox inbox = PostgresInbox.of(transactions).keepMarkers(properties.workers().keepMarkers());
-        // PostgreSQL refuses even CREATE TABLE IF NOT EXISTS to a user who may not create tables.
-        if (!transactions.run(InboxConfiguration::hasTable)) {
-            if (!properties.sagas().createTable()) {
-                throw new IllegalStateException("expected the table ticketrail_inbox, but the database has none; create it with "
-                        + "the SQL of PostgresInbox.schema(), or set ticketrail.sagas.create-table to true");
-            }
+        boolean hasTable = transactions.run(InboxConfiguration::hasTable);
+        if (properties.sagas().createTable()) {
             inbox.createTable();
+        } else if (!hasTable) {
+            throw new IllegalStateException("expected the table ticketrail_inbox, but the database has none; create it with "
+                    + "the SQL of PostgresInbox.schema(), or set ticketrail.sagas.create-table to true");
         }
         return inbox;
     }

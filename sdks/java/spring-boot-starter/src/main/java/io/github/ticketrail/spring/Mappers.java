@@ -6,10 +6,7 @@ import io.github.ticketrail.client.JsonCodec;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.util.ClassUtils;
 
-/**
- * Finds the application's JSON mapper: Jackson 3 in Spring Boot 4, and Jackson 2 in Spring Boot 3. Maps are always written in the
- * order of their keys: Map.of has another order in each JVM, and a repeated start of a saga must have the same bytes.
- */
+/** Finds the application's JSON mapper: Jackson 3 in Spring Boot 4, and Jackson 2 in Spring Boot 3. */
 final class Mappers {
     private Mappers() {}
 
@@ -20,6 +17,6 @@ final class Mappers {
             return codec;
         }
         var mapper = beans.getBeanProvider(ObjectMapper.class).getIfAvailable();
-        return mapper == null ? JacksonCodec.create() : new Jackson2Codec(mapper);
+        return mapper == null ? JacksonCodec.create() : JacksonCodec.of(mapper);
     }
 }

@@ -4,22 +4,33 @@ import io.github.ticketrail.client.Outbox;
 import io.github.ticketrail.client.TaskException;
 import io.github.ticketrail.client.TicketrailClient;
 import io.github.ticketrail.client.Transactions;
+import java.lang.reflect.InvocationHandler;
+import java.lang.reflect.Proxy;
 import java.sql.Connection;
 import java.sql.SQLException;
+import java.sql.Statement;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
+import org.jspecify.annotations.Nullable;
+import org.springframework.aop.support.AopUtils;
 import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.datasource.ConnectionHolder;
 import org.springframework.jdbc.datasource.DataSourceUtils;
 import org.springframework.jdbc.datasource.TransactionAwareDataSourceProxy;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.TransactionManager;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.UnexpectedRollbackException;
+import org.springframework.transaction.interceptor.DelegatingTransactionAttribute;
+import org.springframework.transaction.interceptor.TransactionAttribute;
 import org.springframework.transaction.support.DefaultTransactionDefinition;
+import org.springframework.transaction.support.ResourceTransactionManager;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 
@@ -35,13 +46,19 @@ public final class SpringTransactions implements Transactions {
     private static final String READ_ONLY = "25006";
     /** A chain of causes can be a cycle. */
     private static final int DEPTH = 32;
+    private static final ThreadLocal<@Nullable Running> RUNNING = new ThreadLocal<>();
+
+    /** A transaction of the inbox. {@code holder} is what its manager has bound to the thread. */
+    private record Running(SpringTransactions transactions, @Nullable Object holder) {}
 
     private final DataSource database;
     private final PlatformTransactionManager manager;
+    private final TransactionDefinition definition;
 
-    private SpringTransactions(DataSource database, PlatformTransactionManager manager) {
+    private SpringTransactions(DataSource database, PlatformTransactionManager manager, TransactionDefinition definition) {
         this.database = database;
         this.manager = manager;
+        this.definition = definition;
     }
 
     /** Returns the transactions of {@code manager}, which must be the JDBC or JPA transaction manager of {@code database}. */
@@ -49,7 +66,7 @@ public final class SpringTransactions implements Transactions {
         // A manager binds its connection to the target of such a proxy.
         DataSource target = database instanceof TransactionAwareDataSourceProxy proxy ? proxy.getTargetDataSource() : database;
         TransactionWatch.watch(manager);
-        return new SpringTransactions(Objects.requireNonNull(target), manager);
+        return new SpringTransactions(Objects.requireNonNull(target), manager, NEW);
     }
 
     /** Those of the application's only database. {@code hint} ends the error if there is none. */
@@ -68,7 +85,8 @@ public final class SpringTransactions implements Transactions {
 
     /**
      * Returns an outbox whose calls join the current transaction, as a method with {@code Propagation.MANDATORY} does: without one
-     * they throw {@link IllegalTransactionStateException}, and a call that fails marks it for rollback.
+     * they throw {@link IllegalTransactionStateException}, and a call that fails marks it for rollback. They also throw if the
+     * innermost open transaction is that of another database.
      */
     public Outbox outbox(TicketrailClient client) {
         return client.outbox(this::join);
@@ -78,10 +96,59 @@ public final class SpringTransactions implements Transactions {
         return database;
     }
 
+    /** The same, with the isolation level, the timeout, the name and the labels of a handler's method. */
+    SpringTransactions with(TransactionAttribute attribute) {
+        return new SpringTransactions(database, manager, new DelegatingTransactionAttribute(attribute) {
+            private static final long serialVersionUID = 1L;
+
+            @Override
+            public int getPropagationBehavior() {
+                return PROPAGATION_REQUIRES_NEW;
+            }
+        });
+    }
+
+    /** Whether the methods of that manager join these transactions. */
+    boolean isJoinedBy(@Nullable TransactionManager other) {
+        return other == manager || (other instanceof ResourceTransactionManager its && manager instanceof ResourceTransactionManager own
+                && its.getResourceFactory() == own.getResourceFactory());
+    }
+
+    /** Those whose transaction a method on this thread would join; null if the inbox has none open, or that is suspended. */
+    static @Nullable SpringTransactions running() {
+        Running running = RUNNING.get();
+        boolean isBound = running != null && running.holder == TransactionSynchronizationManager.getResource(running.transactions.database);
+        return isBound && TransactionWatch.isOpen() ? running.transactions : null;
+    }
+
+    /** The level of the current transaction. It may come from the pool or the database. */
+    int isolation() {
+        return Objects.requireNonNull(new JdbcTemplate(database).execute(Connection::getTransactionIsolation));
+    }
+
+    /** The current transaction's connection, whose statements get the time that is left if that has a timeout. */
+    Connection timed(Connection db) {
+        if (!(TransactionSynchronizationManager.getResource(database) instanceof ConnectionHolder holder) || !holder.hasTimeout()) {
+            return db;
+        }
+        InvocationHandler timing = (proxy, method, arguments) -> {
+            Object result = AopUtils.invokeJoinpointUsingReflection(db, method, arguments);
+            if (result instanceof Statement statement) {
+                DataSourceUtils.applyTransactionTimeout(statement, database);
+            }
+            return result;
+        };
+        return (Connection) Proxy.newProxyInstance(Connection.class.getClassLoader(), new Class<?>[] {Connection.class}, timing);
+    }
+
     private void join(Work<?> work) throws Exception {
         if (TransactionWatch.hasEnded()) {
             throw new IllegalTransactionStateException("expected an open transaction for the outbox, but it has ended; "
                     + "call the outbox before the commit, or in a transaction with Propagation.REQUIRES_NEW");
+        }
+        if (TransactionWatch.isOfOuterTransaction(TransactionSynchronizationManager.getResource(database))) {
+            throw new IllegalTransactionStateException("expected a transaction of the outbox's database, but the innermost one is of "
+                    + "another; call the outbox in a @Transactional method of its own manager, or give that database an outbox");
         }
         TransactionStatus transaction;
         try {
@@ -91,20 +158,26 @@ public final class SpringTransactions implements Transactions {
                     "expected a transaction for the outbox, but there is none to join; call it in a @Transactional method", none);
         }
         // No flush: JPA may be flushing now, if an entity's callback calls the outbox.
-        within(transaction, work);
+        within(transaction, db -> work.run(timed(db)));
         manager.commit(transaction);
     }
 
     @Override
     public <T> T run(Work<T> work) throws Exception {
-        TransactionStatus transaction = manager.getTransaction(NEW);
-        T result = within(transaction, db -> {
-            T done = work.run(db);
-            flush(transaction);
-            return done;
-        });
-        commit(transaction);
-        return result;
+        TransactionStatus transaction = manager.getTransaction(definition);
+        Running outer = RUNNING.get();
+        RUNNING.set(new Running(this, TransactionSynchronizationManager.getResource(database)));
+        try {
+            T result = within(transaction, db -> {
+                T done = work.run(db);
+                flush(transaction);
+                return done;
+            });
+            commit(transaction);
+            return result;
+        } finally {
+            RUNNING.set(outer);
+        }
     }
 
     /** Works on the transaction's connection, and rolls back if that fails. */

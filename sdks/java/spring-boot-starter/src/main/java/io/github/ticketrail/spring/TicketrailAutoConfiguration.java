@@ -48,7 +48,8 @@ public final class TicketrailAutoConfiguration {
                 .namespace(properties.namespace())
                 .timeout(properties.timeout())
                 .codec(codec.getIfAvailable(() -> Mappers.codec(beans)))
-                .tracing(tracing.getIfAvailable(Tracing::global));
+                .tracing(tracing.getIfAvailable(Tracing::global))
+                .hook(new LogContext());
         hooks.orderedStream().forEach(client::hook);
         if (StringUtils.hasLength(properties.token())) {
             client.token(properties.token());

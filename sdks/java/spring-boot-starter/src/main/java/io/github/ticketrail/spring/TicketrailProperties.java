@@ -16,7 +16,7 @@ import org.springframework.util.unit.DataSize;
  * @param token Token that the client presents.
  * @param tokenFile File with the token. It is read at the start, unless a token is set.
  * @param timeout Deadline of a call, over all its attempts; at most 5 minutes.
- * @param createTables Whether to create the tables of the outbox and the inbox at the start, unless they exist.
+ * @param createTables Whether to create or upgrade the tables of the outbox and the inbox at the start.
  */
 @ConfigurationProperties("ticketrail")
 record TicketrailProperties(
@@ -66,7 +66,7 @@ record TicketrailProperties(
      * For steps and undos. They share one timeout, because an undo in doubt waits for that of its step.
      *
      * @param timeout Time after which a step has no more effect.
-     * @param createTable Whether to create the table ticketrail_inbox if it is missing. If not, a missing table fails the start.
+     * @param createTable Whether to create or upgrade the table ticketrail_inbox. If not, a missing table fails the start.
      */
     record Sagas(@DefaultValue("60s") Duration timeout, @DefaultValue("true") boolean createTable) {}
 

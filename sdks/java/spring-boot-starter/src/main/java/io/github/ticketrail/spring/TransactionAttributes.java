@@ -1,29 +1,165 @@
 package io.github.ticketrail.spring;
 
+import io.github.ticketrail.client.Transactions;
 import java.lang.reflect.Method;
+import java.sql.Statement;
+import java.util.function.UnaryOperator;
+import org.jspecify.annotations.Nullable;
+import org.springframework.beans.factory.NoSuchBeanDefinitionException;
+import org.springframework.beans.factory.annotation.BeanFactoryAnnotationUtils;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.beans.factory.config.EmbeddedValueResolver;
+import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.TransactionManager;
 import org.springframework.transaction.annotation.AnnotationTransactionAttributeSource;
+import org.springframework.transaction.annotation.Isolation;
+import org.springframework.transaction.interceptor.NoRollbackRuleAttribute;
+import org.springframework.transaction.interceptor.RuleBasedTransactionAttribute;
+import org.springframework.transaction.interceptor.TransactionAspectSupport;
+import org.springframework.transaction.interceptor.TransactionAttribute;
+import org.springframework.transaction.interceptor.TransactionAttributeSource;
+import org.springframework.transaction.support.AbstractPlatformTransactionManager;
+import org.springframework.util.StringUtils;
 
-/** Checks the {@code @Transactional} of a handler with {@code inTransaction}. It needs spring-tx, which is optional. */
+/**
+ * Honours or refuses each attribute of the {@code @Transactional} of a handler with {@code inTransaction}. Its proxy only joins the
+ * inbox's transaction, and Spring then ignores most of them. This needs spring-tx, which is optional.
+ */
 final class TransactionAttributes {
-    private TransactionAttributes() {}
+    private final ConfigurableListableBeanFactory beans;
+    /** As Spring's proxies find it: on the method, its class or an interface, and also if the method is not public. */
+    private final AnnotationTransactionAttributeSource source = new AnnotationTransactionAttributeSource(false);
+    private @Nullable TransactionManager configured;
 
-    /** Changes outside the inbox's transaction would be made twice after a crash, or be lost although the message is acked. */
-    static void requireJoining(Class<?> type, Method method) {
-        // As Spring's proxies find it: on the method, its class or an interface, and also if the method is not public.
-        TransactionDefinition attribute = new AnnotationTransactionAttributeSource(false).getTransactionAttribute(method, type);
-        if (attribute == null) {
-            return;
+    /** From now on, a call that would join a handler's transaction at a lower isolation level than its own fails. */
+    TransactionAttributes(ConfigurableListableBeanFactory beans) {
+        this.beans = beans;
+        source.setEmbeddedValueResolver(new EmbeddedValueResolver(beans));
+        for (TransactionAspectSupport interceptor : beans.getBeansOfType(TransactionAspectSupport.class, false, false).values()) {
+            configured = configured == null ? interceptor.getTransactionManager() : configured;
+            TransactionAttributeSource usual = interceptor.getTransactionAttributeSource();
+            if (usual != null) {
+                interceptor.setTransactionAttributeSource(new Checking(this, usual instanceof Checking earlier ? earlier.usual : usual));
+            }
         }
-        String found = switch (attribute.getPropagationBehavior()) {
+    }
+
+    /** Returns what gives the inbox's transactions the method's attributes. Both throw {@link IllegalArgumentException} to refuse. */
+    UnaryOperator<Transactions> of(Class<?> type, Method method) {
+        TransactionAttribute attribute = source.getTransactionAttribute(method, type);
+        if (attribute == null) {
+            return UnaryOperator.identity();
+        }
+        // Changes outside the inbox's transaction would be made twice after a crash, or be lost although the message is acked.
+        String apart = apart(attribute);
+        if (apart != null || attribute.isReadOnly()) {
+            throw refusal(apart == null ? "readOnly" : apart, "give the method a plain @Transactional");
+        }
+        // A failed attempt must leave nothing: it runs again, or its saga takes it for one without an effect.
+        if (attribute instanceof RuleBasedTransactionAttribute rules
+                && rules.getRollbackRules().stream().anyMatch(NoRollbackRuleAttribute.class::isInstance)) {
+            throw refusal("noRollbackFor or dontRollbackOn, and each exception rolls that one back", "catch the exception in the method");
+        }
+        return ofInbox -> {
+            if (!(ofInbox instanceof SpringTransactions spring)) {
+                return onConnection(ofInbox, attribute);
+            }
+            TransactionManager manager = managerOf(attribute, type);
+            if (manager != null && !spring.isJoinedBy(manager)) {
+                String name = StringUtils.hasText(attribute.getQualifier()) ? " " + attribute.getQualifier() : "";
+                throw refusal("another transaction manager" + name, "name the manager of the inbox's database");
+            }
+            if (attribute.getPropagationBehavior() == TransactionDefinition.PROPAGATION_NESTED
+                    && manager instanceof AbstractPlatformTransactionManager own && !own.isNestedTransactionAllowed()) {
+                throw refusal("NESTED, which its manager does not allow", "give the method a plain @Transactional");
+            }
+            return spring.with(attribute);
+        };
+    }
+
+    /** The name of a propagation that does not join. */
+    private static @Nullable String apart(TransactionDefinition attribute) {
+        return switch (attribute.getPropagationBehavior()) {
             case TransactionDefinition.PROPAGATION_REQUIRES_NEW -> "REQUIRES_NEW";
             case TransactionDefinition.PROPAGATION_NOT_SUPPORTED -> "NOT_SUPPORTED";
             case TransactionDefinition.PROPAGATION_NEVER -> "NEVER";
-            default -> attribute.isReadOnly() ? "readOnly" : null;
+            default -> null;
         };
-        if (found != null) {
-            throw new IllegalArgumentException("expected a method that writes in the inbox's transaction, but it is @Transactional "
-                    + "with " + found + "; give the method a plain @Transactional, or remove inTransaction");
+    }
+
+    private static IllegalArgumentException refusal(String found, String advice) {
+        return new IllegalArgumentException("expected a method that writes in the inbox's transaction, but it is @Transactional with "
+                + found + "; " + advice + ", or remove inTransaction");
+    }
+
+    /** For transactions of the application's own, which take no attributes. */
+    private static Transactions onConnection(Transactions own, TransactionAttribute attribute) {
+        if (attribute.getTimeout() != TransactionDefinition.TIMEOUT_DEFAULT) {
+            throw refusal("a timeout, which only SpringTransactions can apply", "use those for the inbox");
+        }
+        return attribute.getIsolationLevel() == TransactionDefinition.ISOLATION_DEFAULT ? own : new Transactions() {
+            @Override
+            public <T> T run(Work<T> work) throws Exception {
+                return own.run(db -> {
+                    try (Statement statement = db.createStatement()) {
+                        statement.execute("SET TRANSACTION ISOLATION LEVEL " + name(attribute.getIsolationLevel()).replace('_', ' '));
+                    }
+                    return work.run(db);
+                });
+            }
+        };
+    }
+
+    private static String name(int level) {
+        for (Isolation isolation : Isolation.values()) {
+            if (isolation.value() == level) {
+                return isolation.name();
+            }
+        }
+        return Integer.toString(level);
+    }
+
+    /** The manager that Spring's proxy uses, if there is one. */
+    private @Nullable TransactionManager managerOf(TransactionAttribute attribute, @Nullable Class<?> type) {
+        if (StringUtils.hasText(attribute.getQualifier())) {
+            return BeanFactoryAnnotationUtils.qualifiedBeanOfType(beans, TransactionManager.class, attribute.getQualifier());
+        }
+        String ofClass = type == null ? null : BeanFactoryAnnotationUtils.getQualifierValue(type);
+        try {
+            if (StringUtils.hasText(ofClass)) {
+                return BeanFactoryAnnotationUtils.qualifiedBeanOfType(beans, TransactionManager.class, ofClass);
+            }
+        } catch (NoSuchBeanDefinitionException none) {
+            // The qualifier of a class need not be that of a manager.
+        }
+        return configured == null ? beans.getBeanProvider(TransactionManager.class).getIfUnique() : configured;
+    }
+
+    /** An interceptor asks its source at each call. Spring offers no other way to see a call that joins a transaction. */
+    private record Checking(TransactionAttributes attributes, TransactionAttributeSource usual) implements TransactionAttributeSource {
+        @Override
+        public boolean isCandidateClass(Class<?> type) {
+            return usual.isCandidateClass(type);
+        }
+
+        @Override
+        public @Nullable TransactionAttribute getTransactionAttribute(Method method, @Nullable Class<?> type) {
+            TransactionAttribute attribute = usual.getTransactionAttribute(method, type);
+            // PostgreSQL has no level below READ COMMITTED.
+            if (attribute == null || attribute.getIsolationLevel() <= TransactionDefinition.ISOLATION_READ_COMMITTED) {
+                return attribute;
+            }
+            SpringTransactions running = apart(attribute) == null ? SpringTransactions.running() : null;
+            int level = running != null && running.isJoinedBy(attributes.managerOf(attribute, type))
+                    ? running.isolation() : attribute.getIsolationLevel();
+            if (level < attribute.getIsolationLevel()) {
+                String wanted = name(attribute.getIsolationLevel());
+                throw new IllegalTransactionStateException("expected the isolation level " + wanted + " for " + method.getName()
+                        + ", but it would join the inbox's transaction at " + name(level)
+                        + "; give the method with inTransaction @Transactional(isolation = " + wanted + ")");
+            }
+            return attribute;
         }
     }
 }

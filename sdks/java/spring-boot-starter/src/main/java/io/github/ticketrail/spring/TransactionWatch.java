@@ -12,7 +12,8 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 
 /**
  * Tells a transaction that is open from one that has ended. While Spring runs the callbacks after a commit or a rollback, it still
- * reports the transaction as active and lets methods join it, though nothing commits their changes.
+ * reports the transaction as active and lets methods join it, though nothing commits their changes. Nor does it say which
+ * transaction is the innermost: one of another database leaves the connection of the outer one bound to the thread.
  */
 final class TransactionWatch implements TransactionExecutionListener {
     private static final TransactionWatch LISTENER = new TransactionWatch();
@@ -22,7 +23,10 @@ final class TransactionWatch implements TransactionExecutionListener {
     private static final class Watched implements TransactionSynchronization {
         private final TransactionExecution execution;
         private final @Nullable Watched outer;
+        /** What was bound to the thread when it began, such as the holder of its connection. */
+        private final List<Object> resources = List.copyOf(TransactionSynchronizationManager.getResourceMap().values());
         private boolean hasEnded;
+        private boolean isSuspended;
 
         Watched(TransactionExecution execution, @Nullable Watched outer) {
             this.execution = execution;
@@ -32,6 +36,16 @@ final class TransactionWatch implements TransactionExecutionListener {
         @Override
         public int getOrder() {
             return HIGHEST_PRECEDENCE;
+        }
+
+        @Override
+        public void suspend() {
+            isSuspended = true;
+        }
+
+        @Override
+        public void resume() {
+            isSuspended = false;
         }
 
         @Override
@@ -65,6 +79,16 @@ final class TransactionWatch implements TransactionExecutionListener {
     static boolean hasEnded() {
         Watched current = current();
         return current != null && current.hasEnded;
+    }
+
+    /** Whether this bound resource belongs to a transaction inside which another manager has begun one. */
+    static boolean isOfOuterTransaction(@Nullable Object resource) {
+        for (Watched watched = current(); watched != null; watched = watched.outer) {
+            if (watched.isSuspended && watched.resources.stream().anyMatch(bound -> bound == resource)) {
+                return true;
+            }
+        }
+        return false;
     }
 
     /** Skips a transaction of whose end no listener was told. */

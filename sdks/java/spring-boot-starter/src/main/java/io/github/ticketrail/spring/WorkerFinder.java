@@ -11,7 +11,6 @@ import io.github.ticketrail.client.PostgresInbox;
 import io.github.ticketrail.client.Queue;
 import io.github.ticketrail.client.StepHandler;
 import io.github.ticketrail.client.TicketrailClient;
-import io.github.ticketrail.client.TransactionHandler;
 import io.github.ticketrail.client.Worker;
 import io.github.ticketrail.client.WorkerBuilder;
 import java.lang.annotation.Annotation;
@@ -27,6 +26,8 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.function.BiConsumer;
+import java.util.function.UnaryOperator;
+import org.jspecify.annotations.Nullable;
 import org.springframework.aop.framework.autoproxy.AutoProxyUtils;
 import org.springframework.aop.scope.ScopedProxyUtils;
 import org.springframework.boot.convert.DurationStyle;
@@ -48,6 +49,7 @@ final class WorkerFinder {
     private final Map<String, SagaQueue> sagaQueues = new HashMap<>();
     private final Set<String> undoQueues = new HashSet<>();
     private final Set<String> askQueues = new HashSet<>();
+    private @Nullable TransactionAttributes attributes;
 
     /** A bean's method. The bean is made only if the method is a handler, which also wakes a lazy one. */
     private record Site(String bean, Class<?> type, Method method) {
@@ -129,12 +131,10 @@ final class WorkerFinder {
             throw new IllegalArgumentException("expected the names of queues, but they are " + queues);
         }
         HandlerMethod handler = handler(site, listener.inTransaction() ? Set.of(BODY, TASK, CONNECTION) : Set.of(BODY, TASK));
-        if (listener.inTransaction()) {
-            requireJoining(site);
-        }
+        InTransaction marked = listener.inTransaction() ? inTransaction(site, handler) : null;
         Queue first = client.queue(queues.get(0));
-        Worker.Builder worker = listener.inTransaction()
-                ? first.workerInTransaction(markers(handler), handler.body(), (body, task, db) -> handler.call(body, task, null, db))
+        Worker.Builder worker = marked != null
+                ? first.workerInTransaction(markers(handler), handler.body(), marked)
                 : first.worker(handler.body(), (body, task) -> handler.call(body, task, null, null));
         queues.stream().skip(1).forEach(worker::also);
         duration(listener.timeout()).ifPresent(worker::timeout);
@@ -149,10 +149,14 @@ final class WorkerFinder {
         return inbox;
     }
 
-    private static void requireJoining(Site site) {
-        if (ClassUtils.isPresent("org.springframework.transaction.TransactionDefinition", WorkerFinder.class.getClassLoader())) {
-            TransactionAttributes.requireJoining(site.type, site.method);
+    private InTransaction inTransaction(Site site, HandlerMethod handler) {
+        if (!ClassUtils.isPresent("org.springframework.transaction.TransactionDefinition", WorkerFinder.class.getClassLoader())) {
+            return new InTransaction(handler, UnaryOperator.identity());
         }
+        if (attributes == null) {
+            attributes = new TransactionAttributes(context.getBeanFactory());
+        }
+        return new InTransaction(handler, attributes.of(site.type, site.method));
     }
 
     private void requireSpringsTransaction(HandlerMethod handler) {
@@ -169,9 +173,8 @@ final class WorkerFinder {
         HandlerMethod handler = handler(site, inTransaction ? Set.of(BODY, TASK, CALL, CONNECTION) : Set.of(BODY, TASK, CALL));
         Participant participant = participant(site, queue, options);
         if (inTransaction) {
-            requireJoining(site);
+            InTransaction work = inTransaction(site, handler);
             requireSpringsTransaction(handler);
-            TransactionHandler<Object> work = (input, call, db) -> handler.call(input, call.task(), call, db);
             if (undo) {
                 participant.undoInTransaction(queue, handler.body(), work);
             } else {

@@ -121,7 +121,7 @@ class ClientTest {
             client.queue(queue).send(order);
             client.queue(queue + ".raw").send(order);
             eventually().untilAsserted(() -> assertThat(context.getBean(Kitchen.class).orders).containsExactly(order));
-            assertThat(RAIL.rail("msg", "receive", queue + ".raw")).contains("\"table_name\":\"bay\"", "{\"cake\":2,\"tea\":1}");
+            assertThat(RAIL.rail("msg", "receive", queue + ".raw")).contains("\"table_name\":\"bay\"", "{\"tea\":1,\"cake\":2}");
         });
     }
 

@@ -7,8 +7,10 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.github.ticketrail.client.Event;
 import io.github.ticketrail.client.Hook;
+import io.github.ticketrail.client.Inbox;
 import io.github.ticketrail.client.Outgoing;
 import io.github.ticketrail.client.RefusedException;
+import io.github.ticketrail.client.StartOptions;
 import io.github.ticketrail.client.Task;
 import io.github.ticketrail.client.TaskException;
 import io.github.ticketrail.client.TicketrailClient;
@@ -22,8 +24,10 @@ import io.opentelemetry.sdk.metrics.data.PointData;
 import io.opentelemetry.sdk.testing.junit5.OpenTelemetryExtension;
 import io.opentelemetry.sdk.trace.data.SpanData;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CopyOnWriteArrayList;
 import org.junit.jupiter.api.Test;
+import org.slf4j.MDC;
 import org.springframework.context.ApplicationContext;
 import org.springframework.core.Ordered;
 
@@ -65,6 +69,31 @@ class HooksTest {
                     order(context, "hooked");
                     eventually().untilAsserted(() -> assertThat(context.getBean(Bar.class).tenants).containsExactly("inner", "inner"));
                 });
+    }
+
+    static class Logging {
+        final List<Map<String, String>> seen = new CopyOnWriteArrayList<>();
+
+        @SagaStep("logged.step")
+        @TicketrailListener("logged")
+        void on() {
+            seen.add(MDC.getCopyOfContextMap());
+        }
+    }
+
+    @Test
+    void theIdsOfAMessageAreInTheMdc() {
+        Servers.RAIL.apply("sagas: { logged: { deadline: 15m, steps: [{ name: a, queue: logged.step }] } }");
+        application().withBean(Inbox.class, Inbox::memory).withBean(Logging.class).run(context -> {
+            List<Map<String, String>> seen = context.getBean(Logging.class).seen;
+            String id = Servers.RAIL.client().queue("logged").send("a").id();
+            eventually().untilAsserted(() -> assertThat(seen).containsExactly(Map.of("message_id", id)));
+            String trace = "a1".repeat(16);
+            Servers.RAIL.client().saga("logged")
+                    .start("l-1", "a", StartOptions.create().header("traceparent", "00-" + trace + "-00f067aa0ba902b7-01"));
+            eventually().until(() -> seen.size() == 2);
+            assertThat(seen.get(1)).containsKey("message_id").containsEntry("saga_id", "l-1").containsEntry("trace_id", trace);
+        });
     }
 
     @Test

@@ -9,15 +9,22 @@ import io.github.ticketrail.client.Call;
 import io.github.ticketrail.client.Inbox;
 import io.github.ticketrail.client.PostgresInbox;
 import io.github.ticketrail.client.Transactions;
+import java.sql.Connection;
+import java.sql.SQLException;
+import java.util.List;
 import java.util.concurrent.CountDownLatch;
+import java.util.function.Function;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
+import org.springframework.beans.factory.annotation.Qualifier;
 import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.context.support.PropertySourcesPlaceholderConfigurer;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.annotation.Isolation;
 import org.springframework.transaction.annotation.Propagation;
 import org.springframework.transaction.annotation.Transactional;
 
@@ -76,6 +83,72 @@ class InboxTest {
     void onlyTheEffectiveAttributeOfAMethodInATransactionCounts() throws Exception {
         DataSource database = database("overriding");
         with(database, database).withBean(Overriding.class).run(context -> assertThat(context).hasNotFailed());
+    }
+
+    static class NamedManager {
+        @Transactional("billing")
+        @SagaStep(value = "inbox.named", inTransaction = true)
+        void on() {}
+    }
+
+    @Qualifier("billing")
+    @jakarta.transaction.Transactional
+    static class QualifiedClass {
+        @TicketrailListener(value = "inbox.qualified", inTransaction = true)
+        void on() {}
+    }
+
+    @Test
+    void aMethodOfAnotherDatabasesManagerFailsTheStart() throws Exception {
+        DataSource shop = database("managers");
+        Function<DataSource, ApplicationContextRunner> billingOn = billing -> application()
+                .withBean(Transactions.class, () -> SpringTransactions.of(shop, new JdbcTransactionManager(shop)))
+                .withBean("shop", PlatformTransactionManager.class, () -> new JdbcTransactionManager(shop), bean -> bean.setPrimary(true))
+                .withBean("billing", PlatformTransactionManager.class, () -> new JdbcTransactionManager(billing));
+        for (Class<?> bean : List.of(NamedManager.class, QualifiedClass.class)) {
+            billingOn.apply(new DriverManagerDataSource()).withBean(bean)
+                    .run(context -> assertThat(context).getFailure().hasMessageContaining("another transaction manager"));
+            billingOn.apply(shop).withBean(bean).run(context -> assertThat(context).hasNotFailed());
+        }
+    }
+
+    static class Nested {
+        @Transactional(propagation = Propagation.NESTED)
+        @SagaStep(value = "inbox.nested", inTransaction = true)
+        void on() {}
+    }
+
+    /** That of JPA allows none by default. */
+    @Test
+    void aSavepointThatTheManagerDoesNotAllowFailsTheStart() throws Exception {
+        DataSource database = database("nested");
+        JdbcTransactionManager manager = new JdbcTransactionManager(database);
+        manager.setNestedTransactionAllowed(false);
+        application().withBean(DataSource.class, () -> database).withBean(PlatformTransactionManager.class, () -> manager)
+                .withBean(Nested.class).run(context -> assertThat(context).getFailure().hasMessageContaining("with NESTED"));
+    }
+
+    static class OnConnection {
+        volatile int level;
+
+        @Transactional(isolation = Isolation.SERIALIZABLE, timeoutString = "${limit:-1}")
+        @TicketrailListener(value = "inbox.own", inTransaction = true)
+        void on(Connection db) throws SQLException {
+            level = db.getTransactionIsolation();
+        }
+    }
+
+    @Test
+    void anInboxOfTheApplicationGetsTheLevelAndRefusesATimeout() throws Exception {
+        PostgresInbox inbox = PostgresInbox.of(database("own"));
+        inbox.createTable();
+        ApplicationContextRunner own = application().withBean(Inbox.class, () -> inbox).withBean(OnConnection.class)
+                .withBean(PropertySourcesPlaceholderConfigurer.class);
+        own.withPropertyValues("limit=5").run(context -> assertThat(context).getFailure().hasMessageContaining("a timeout"));
+        own.run(context -> {
+            RAIL.client().queue("inbox.own").send("a");
+            eventually().until(() -> context.getBean(OnConnection.class).level == Connection.TRANSACTION_SERIALIZABLE);
+        });
     }
 
     /** Spring Boot falls back to such a database if it has no URL. */

@@ -4,11 +4,12 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import com.fasterxml.jackson.annotation.JsonIgnore;
+import com.fasterxml.jackson.annotation.JsonInclude;
+import com.fasterxml.jackson.annotation.JsonTypeInfo;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import io.github.ticketrail.client.JsonCodec;
-import java.math.BigDecimal;
 import java.math.BigInteger;
-import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -26,6 +27,16 @@ class MappersTest {
     record Price(int totalCents) {}
 
     record Receipt(Object charge) {}
+
+    record Menu(
+            @JsonInclude(JsonInclude.Include.NON_EMPTY) Map<String, Integer> empty,
+            @JsonTypeInfo(use = JsonTypeInfo.Id.NAME, property = "is") Map<String, Object> typed) {}
+
+    record Ping(@JsonIgnore String secret) {
+        Ping() {
+            this("word");
+        }
+    }
 
     record Table(int number) {
         @Override
@@ -65,9 +76,15 @@ class MappersTest {
         }
 
         @Test
-        void aNumberOfAnOpenTypeKeepsItsDigits() throws Exception {
-            assertThat(read("{\"charge\": [0.1, 12345678901234567.89]}", Receipt.class))
-                    .isEqualTo(new Receipt(List.of(0.1, new BigDecimal("12345678901234567.89"))));
+        void aMapKeepsItsAnnotations() throws Exception {
+            assertThat(write(new Menu(Map.of(), Map.of("b", new Price(2), "a", new Price(1)))))
+                    .isEqualTo("{\"typed\":{\"a\":{\"is\":\"MappersTest$Price\",\"total_cents\":1},"
+                            + "\"b\":{\"is\":\"MappersTest$Price\",\"total_cents\":2}}}");
+        }
+
+        @Test
+        void anObjectWithoutDataIsWritten() throws Exception {
+            assertThat(write(new Ping())).isEqualTo("{}");
         }
 
         @Test
@@ -84,11 +101,6 @@ class MappersTest {
 
         @Test
         void theOriginalIsNotChanged() throws Exception {
-            Map<String, Integer> backwards = new LinkedHashMap<>();
-            backwards.put("b", 2);
-            backwards.put("a", 1);
-            assertThat(write(backwards)).isEqualTo("{\"a\":1,\"b\":2}");
-            assertThat(writeWithOriginal(backwards)).isEqualTo("{\"b\":2,\"a\":1}");
             assertThat(writeWithOriginal(new Receipt(new CompletableFuture<>()))).contains("\"done\":false");
             assertThat(readWithOriginal("{\"total_cents\": 12.5}", Price.class)).isEqualTo(new Price(12));
         }

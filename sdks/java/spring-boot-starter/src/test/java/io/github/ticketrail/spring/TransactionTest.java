@@ -241,7 +241,7 @@ class TransactionTest {
     private static List<String> writers(String id, String entry) {
         return sql.queryForList("SELECT xmin::text FROM booking WHERE id = ? "
                 + "UNION ALL SELECT xmin::text FROM ledger WHERE id = ? "
-                + "UNION ALL SELECT xmin::text FROM ticketrail_inbox WHERE key LIKE '%|' || ?", String.class, id, entry, id);
+                + "UNION ALL SELECT xmin::text FROM ticketrail_inbox WHERE key LIKE '%|do|' || ?", String.class, id, entry, id);
     }
 
     private static SagaInfo.Phase end(String id) {

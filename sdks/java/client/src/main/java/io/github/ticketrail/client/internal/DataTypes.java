@@ -5,14 +5,14 @@ import io.github.ticketrail.client.Event;
 import io.github.ticketrail.client.Message;
 import io.github.ticketrail.client.Output;
 import java.util.Set;
+import java.util.concurrent.Callable;
 import java.util.stream.Stream;
 
 /** Tells the types that hold data from those that stand for work. */
 public final class DataTypes {
     /** By name, because the libraries are optional. Our own types may come from another copy of the SDK. */
     private static final Set<String> NOT_DATA = Set.of(
-            "java.lang.Runnable",
-            "java.util.concurrent.Callable",
+            "java.lang.Thread",
             "java.util.concurrent.CompletionStage",
             "java.util.concurrent.Flow$Publisher",
             "java.util.concurrent.Future",
@@ -35,7 +35,10 @@ public final class DataTypes {
     private static final ClassValue<Boolean> IS_DATA = new ClassValue<>() {
         @Override
         protected Boolean computeValue(Class<?> type) {
+            // A job with a name of its own is sent for a worker to run.
+            boolean isCode = Runnable.class.isAssignableFrom(type) || Callable.class.isAssignableFrom(type);
             return !type.isSynthetic()
+                    && !(isCode && type.isAnonymousClass())
                     && !NOT_DATA.contains(type.getName())
                     && (type.getSuperclass() == null || get(type.getSuperclass()))
                     && Stream.of(type.getInterfaces()).allMatch(this::get);

@@ -37,6 +37,12 @@ final class DatabaseUrls {
         return parts[0] + (options.length() == 0 ? query : query.add("options=" + encode(options.toString())));
     }
 
+    /** What two such URLs have in common if they lead to the same outbox. */
+    static String withoutLogin(String forRail) {
+        return forRail.replaceFirst("^postgres(ql)?://([^/@]*@)?", "").replaceFirst("^localhost\\b", "127.0.0.1")
+                .replaceAll("[?&](user|password|sslmode|sslrootcert)=[^&]*", "").replace('&', '?');
+    }
+
     /** A plus is a space only for JDBC. */
     private static String encode(String value) {
         return URLEncoder.encode(value, StandardCharsets.UTF_8).replace("+", "%20");

@@ -1,6 +1,7 @@
 package io.github.ticketrail.client.testing;
 
 import io.github.ticketrail.client.TicketrailClient;
+import io.github.ticketrail.client.internal.Advances;
 import io.github.ticketrail.client.internal.StartingWorkers;
 import java.io.IOException;
 import java.io.UncheckedIOException;
@@ -12,9 +13,11 @@ import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import java.util.regex.Pattern;
 import java.util.stream.Stream;
@@ -23,6 +26,9 @@ import org.jspecify.annotations.Nullable;
 /**
  * A real server for tests: a {@code rail} process with its own directory, on a free port of 127.0.0.1. The program is the file in
  * {@code TICKETRAIL_TEST_RAIL_BIN}, or else {@code rail} on the {@code PATH}. It ends with the JVM, even if that is killed.
+ *
+ * <p>An outbox can have only one relay. So the test servers of one JVM that have the same database share a node, which ends when the
+ * last of them is closed.
  */
 public final class TestServer implements AutoCloseable {
     private static final Duration PATIENCE = Duration.ofSeconds(30);
@@ -30,14 +36,17 @@ public final class TestServer implements AutoCloseable {
     private static final Duration LONGEST_ADVANCE = Duration.ofHours(1);
     private static final Pattern NOW = Pattern.compile("\"now\":\\s*\"([^\"]+)\"");
 
-    private final Path directory;
-    private final Process process;
-    private String address = "";
+    private static final Map<String, Node> SHARED = new HashMap<>();
+
+    /** A process, and the test servers that keep it running. */
+    private record Node(Path directory, Process process, String address, Set<TestServer> users) {}
+
+    private final Node node;
     private @Nullable TicketrailClient client;
 
-    private TestServer(Path directory, Process process) {
-        this.directory = directory;
-        this.process = process;
+    private TestServer(Node node) {
+        this.node = node;
+        node.users.add(this);
     }
 
     /**
@@ -46,12 +55,17 @@ public final class TestServer implements AutoCloseable {
      * @throws IllegalStateException if there is no program, or if the server does not get ready; then with its log
      */
     public static TestServer start() {
-        return start(List.of(), Map.of());
+        return new TestServer(startNode(List.of(), Map.of()));
+    }
+
+    /** As {@link #start()}, but all callers in this JVM share one node, which ends when the last of them has closed its server. */
+    public static TestServer startShared() {
+        return share(List.of(), Map.of());
     }
 
     /**
      * As {@link #start()}, and the node runs the relay for the {@link io.github.ticketrail.client.Outbox} of this PostgreSQL
-     * database. It creates the outbox if that is missing.
+     * database. It creates the outbox if that is missing. If this JVM has a node for that URL already, the server shares it.
      *
      * @param databaseUrl such as {@code jdbc:postgresql://localhost/shop?user=shop} or {@code postgres://shop@localhost/shop}
      */
@@ -64,12 +78,20 @@ public final class TestServer implements AutoCloseable {
         Map<String, String> variables = new HashMap<>();
         Optional.ofNullable(user).ifPresent(value -> variables.put("PGUSER", value));
         Optional.ofNullable(password).ifPresent(value -> variables.put("PGPASSWORD", value));
-        return start(List.of("--database-url", DatabaseUrls.forRail(databaseUrl)), variables);
+        return share(List.of("--database-url", DatabaseUrls.forRail(databaseUrl)), variables);
     }
 
-    private static TestServer start(List<String> relay, Map<String, String> variables) {
+    private static TestServer share(List<String> relay, Map<String, String> variables) {
+        String database = relay.isEmpty() ? "" : DatabaseUrls.withoutLogin(relay.get(1));
+        synchronized (SHARED) {
+            return new TestServer(SHARED.compute(
+                    database, (same, node) -> node != null && node.process.isAlive() ? node : startNode(relay, variables)));
+        }
+    }
+
+    private static Node startNode(List<String> relay, Map<String, String> variables) {
         Path directory = unchecked(() -> Files.createTempDirectory("ticketrail-test-"));
-        TestServer server = null;
+        Process process = null;
         try {
             String version = run(directory, Map.of(), PATIENCE, "--version").strip();
             boolean isOld = version.startsWith("rail 0.1.") || version.startsWith("rail 0.2.");
@@ -81,22 +103,20 @@ public final class TestServer implements AutoCloseable {
             serve.addAll(List.of("--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none",
                     "--disk-low-bytes", "64MiB", "--disk-critical-bytes", "0", "--ballast-bytes", "0",
                     "--data-dir", directory.resolve("data").toString(), "--ready-file", directory.resolve("ready").toString()));
-            server = new TestServer(directory, launch(serve, variables, directory.resolve("server.log")));
-            server.address = unchecked(server::awaitAddress);
-            return server;
+            process = launch(serve, variables, directory.resolve("server.log"));
+            return new Node(directory, process, awaitAddress(directory, process), new HashSet<>());
         } catch (RuntimeException error) {
-            if (server == null) {
-                delete(directory);
-            } else {
-                server.close();
+            if (process != null) {
+                process.destroyForcibly().onExit().join();
             }
+            delete(directory);
             throw error;
         }
     }
 
     /** Returns the server's address, {@code 127.0.0.1:PORT}. */
     public String address() {
-        return address;
+        return node.address;
     }
 
     /** Returns a client for this server. It is the same each time, and is closed with the server. */
@@ -109,7 +129,7 @@ public final class TestServer implements AutoCloseable {
 
     /** Returns the builder of another client for this server. It takes nothing from the environment. */
     public TicketrailClient.Builder clientBuilder() {
-        return TicketrailClient.builder().environment(Map.of()).addresses(address);
+        return TicketrailClient.builder().environment(Map.of()).addresses(node.address);
     }
 
     /** Runs {@code rail apply} on a file in YAML, JSON or TOML: queues, topics, sagas and schedules, or a single saga. */
@@ -119,7 +139,7 @@ public final class TestServer implements AutoCloseable {
 
     /** As {@link #apply(Path)}, with the text of the file. */
     public void apply(String text) {
-        apply(unchecked(() -> Files.writeString(Files.createTempFile(directory, "apply-", ""), text)));
+        apply(unchecked(() -> Files.writeString(Files.createTempFile(node.directory, "apply-", ""), text)));
     }
 
     /**
@@ -137,17 +157,19 @@ public final class TestServer implements AutoCloseable {
     /** As {@link #advance(Duration)}, which waits 3 s for a handler that makes no progress, with another such time. */
     public Instant advance(Duration by, Duration patience) {
         String[] command = {"clock", "advance", millis(by), "--patience", millis(patience), "-o", "json"};
-        awaitWorkers();
-        String printed = run(directory, Map.of("TICKETRAIL_ADDR", address), LONGEST_ADVANCE, command);
+        List<String> addresses = List.of(node.address, node.address.replace("127.0.0.1", "localhost"));
+        awaitWorkers(addresses);
+        String printed =
+                Advances.during(addresses, () -> run(node.directory, Map.of("TICKETRAIL_ADDR", node.address), LONGEST_ADVANCE, command));
         return NOW.matcher(printed).results().findFirst().map(now -> Instant.parse(now.group(1))).orElseThrow(
                 () -> new IllegalStateException("expected the node's time, but `rail clock advance` printed:\n" + printed));
     }
 
     /** The node gives a worker that it has never heard of less time than a cold JVM needs to connect. */
-    private void awaitWorkers() {
+    private static void awaitWorkers(List<String> addresses) {
         unchecked(() -> {
-            StartingWorkers.await(List.of(address, "localhost" + address.substring(address.lastIndexOf(':'))), PATIENCE);
-            return address;
+            StartingWorkers.await(addresses, PATIENCE);
+            return addresses;
         });
     }
 
@@ -164,7 +186,7 @@ public final class TestServer implements AutoCloseable {
      * @throws IllegalStateException if it fails, or takes more than 30 s
      */
     public String rail(String... arguments) {
-        return run(directory, Map.of("TICKETRAIL_ADDR", address), PATIENCE, arguments);
+        return run(node.directory, Map.of("TICKETRAIL_ADDR", node.address), PATIENCE, arguments);
     }
 
     private static String run(Path directory, Map<String, String> variables, Duration limit, String... arguments) {
@@ -186,30 +208,35 @@ public final class TestServer implements AutoCloseable {
 
     /** Returns the server's log so far. */
     public String log() {
-        return read(directory.resolve("server.log"));
+        return read(node.directory.resolve("server.log"));
     }
 
-    /** Closes the client and its workers, ends the server, and removes its directory. */
+    /** Closes the client and its workers. Unless others share the node, it ends that and removes its directory. */
     @Override
     public synchronized void close() {
         if (client != null) {
             client.close();
         }
-        process.destroyForcibly().onExit().join();
-        delete(directory);
+        synchronized (SHARED) {
+            if (node.users.remove(this) && node.users.isEmpty()) {
+                SHARED.values().remove(node);
+                node.process.destroyForcibly().onExit().join();
+                delete(node.directory);
+            }
+        }
     }
 
-    private String awaitAddress() throws InterruptedException {
+    private static String awaitAddress(Path directory, Process process) {
         Path ready = directory.resolve("ready");
         long until = System.nanoTime() + PATIENCE.toNanos();
-        while (!process.waitFor(5, TimeUnit.MILLISECONDS) && System.nanoTime() - until < 0) {
+        while (!unchecked(() -> process.waitFor(5, TimeUnit.MILLISECONDS)) && System.nanoTime() - until < 0) {
             String written = Files.exists(ready) ? read(ready).strip() : "";
             if (written.contains(":")) {
                 return written;
             }
         }
         String why = process.isAlive() ? "it does not serve in time" : "it ended with the code " + process.exitValue();
-        throw new IllegalStateException("expected a server, but " + why + "; it logged:\n" + log());
+        throw new IllegalStateException("expected a server, but " + why + "; it logged:\n" + read(directory.resolve("server.log")));
     }
 
     private static Process launch(List<String> arguments, Map<String, String> variables, Path output) {

@@ -1,0 +1,108 @@
+package io.github.ticketrail.client;
+
+import com.fasterxml.jackson.core.JsonGenerator;
+import com.fasterxml.jackson.core.JsonToken;
+import com.fasterxml.jackson.core.type.WritableTypeId;
+import com.fasterxml.jackson.databind.BeanDescription;
+import com.fasterxml.jackson.databind.BeanProperty;
+import com.fasterxml.jackson.databind.JavaType;
+import com.fasterxml.jackson.databind.JsonMappingException;
+import com.fasterxml.jackson.databind.JsonSerializer;
+import com.fasterxml.jackson.databind.SerializationConfig;
+import com.fasterxml.jackson.databind.SerializerProvider;
+import com.fasterxml.jackson.databind.jsontype.TypeSerializer;
+import com.fasterxml.jackson.databind.ser.BeanSerializerModifier;
+import com.fasterxml.jackson.databind.ser.ContainerSerializer;
+import com.fasterxml.jackson.databind.ser.ContextualSerializer;
+import com.fasterxml.jackson.databind.ser.impl.UnknownSerializer;
+import com.fasterxml.jackson.databind.ser.std.BeanSerializerBase;
+import com.fasterxml.jackson.databind.ser.std.MapSerializer;
+import com.fasterxml.jackson.databind.type.MapType;
+import io.github.ticketrail.client.internal.DataTypes;
+import io.github.ticketrail.client.internal.JsonRules;
+import java.io.IOException;
+import java.util.Map;
+
+/** Makes Jackson 2 refuse work that is not done and an object whose data it cannot see, and write each map in a stable order. */
+final class Jackson2Writing extends BeanSerializerModifier {
+    private static final long serialVersionUID = 1L;
+
+    @Override
+    public JsonSerializer<?> modifySerializer(SerializationConfig config, BeanDescription bean, JsonSerializer<?> usual) {
+        Class<?> type = bean.getBeanClass();
+        boolean isEmpty = usual instanceof UnknownSerializer
+                || (usual instanceof BeanSerializerBase && !usual.properties().hasNext() && bean.findAnyGetter() == null);
+        String why = !DataTypes.isData(type) ? DataTypes.notData(type).getMessage() : isEmpty ? JsonRules.whyDropped(type) : null;
+        return why == null ? usual : new JsonSerializer<Object>() {
+            @Override
+            public void serialize(Object value, JsonGenerator json, SerializerProvider serializers) {
+                throw new IllegalArgumentException(why);
+            }
+
+            @Override
+            public void serializeWithType(Object value, JsonGenerator json, SerializerProvider serializers, TypeSerializer types) {
+                serialize(value, json, serializers);
+            }
+        };
+    }
+
+    @Override
+    public JsonSerializer<?> modifyMapSerializer(SerializationConfig config, MapType type, BeanDescription bean, JsonSerializer<?> usual) {
+        return usual instanceof MapSerializer maps ? new InOrder(maps) : usual;
+    }
+
+    private static final class InOrder extends ContainerSerializer<Map<?, ?>> implements ContextualSerializer {
+        private static final long serialVersionUID = 1L;
+
+        private final MapSerializer usual;
+
+        InOrder(MapSerializer usual) {
+            super(usual);
+            this.usual = usual;
+        }
+
+        @Override
+        public void serialize(Map<?, ?> map, JsonGenerator json, SerializerProvider serializers) throws IOException {
+            usual.serialize(JsonRules.inOrder(map), json, serializers);
+        }
+
+        /** The type id is that of the map itself, and not of its sorted copy. */
+        @Override
+        public void serializeWithType(Map<?, ?> map, JsonGenerator json, SerializerProvider serializers, TypeSerializer types)
+                throws IOException {
+            WritableTypeId id = types.writeTypePrefix(json, types.typeId(map, JsonToken.START_OBJECT));
+            usual.serializeWithoutTypeInfo(JsonRules.inOrder(map), json, serializers);
+            types.writeTypeSuffix(json, id);
+        }
+
+        @Override
+        public JsonSerializer<?> createContextual(SerializerProvider serializers, BeanProperty property) throws JsonMappingException {
+            return new InOrder((MapSerializer) usual.createContextual(serializers, property));
+        }
+
+        @Override
+        protected ContainerSerializer<?> _withValueTypeSerializer(TypeSerializer types) {
+            return new InOrder(usual._withValueTypeSerializer(types));
+        }
+
+        @Override
+        public JavaType getContentType() {
+            return usual.getContentType();
+        }
+
+        @Override
+        public JsonSerializer<?> getContentSerializer() {
+            return usual.getContentSerializer();
+        }
+
+        @Override
+        public boolean hasSingleElement(Map<?, ?> map) {
+            return usual.hasSingleElement(map);
+        }
+
+        @Override
+        public boolean isEmpty(SerializerProvider serializers, Map<?, ?> map) {
+            return usual.isEmpty(serializers, map);
+        }
+    }
+}

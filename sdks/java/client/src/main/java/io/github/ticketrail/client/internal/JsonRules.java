@@ -1,0 +1,110 @@
+package io.github.ticketrail.client.internal;
+
+import com.fasterxml.jackson.annotation.JsonIgnore;
+import java.lang.reflect.Field;
+import java.lang.reflect.Modifier;
+import java.math.BigDecimal;
+import java.math.BigInteger;
+import java.util.ArrayList;
+import java.util.Comparator;
+import java.util.EnumMap;
+import java.util.HashMap;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Objects;
+import java.util.OptionalInt;
+import java.util.OptionalLong;
+import java.util.Set;
+import java.util.Spliterator;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.stream.Stream;
+import org.jspecify.annotations.Nullable;
+
+/** The rules that the codecs for Jackson 2 and 3 share. */
+public final class JsonRules {
+    private static final Set<Class<?>> INTEGERS = Set.of(
+            byte.class, short.class, int.class, long.class, Byte.class, Short.class, Integer.class, Long.class,
+            byte[].class, short[].class, int[].class, long[].class,
+            BigInteger.class, OptionalInt.class, OptionalLong.class, AtomicInteger.class, AtomicLong.class);
+
+    private JsonRules() {}
+
+    /** Returns whether this is Jackson's own deserializer for an integer type. One of the application may well take fractions. */
+    public static boolean readsIntegers(Class<?> type, Object deserializer) {
+        String name = deserializer.getClass().getName();
+        return INTEGERS.contains(type) && (name.startsWith("com.fasterxml.jackson.") || name.startsWith("tools.jackson."));
+    }
+
+    /** Returns why an integer type would not get the exact value of a floating-point token; null if it would. */
+    public static @Nullable String whyInexact(String token, Class<?> type) {
+        if (!isFinite(token) || new BigDecimal(token).stripTrailingZeros().scale() > 0) {
+            return "expected a whole number, but it is " + token;
+        }
+        // Jackson converts it to all other types through a double.
+        double nearest = Double.parseDouble(token);
+        boolean fits = Math.abs(nearest) < 0x1p63 && new BigDecimal(nearest).compareTo(new BigDecimal(token)) == 0;
+        return fits || type == BigInteger.class ? null : "expected a whole number without a point or an exponent, but it is " + token;
+    }
+
+    /** Returns whether a floating-point token would become infinity, which is written back as a string. */
+    public static boolean overflowsDouble(String token) {
+        return isFinite(token) && Double.isInfinite(Double.parseDouble(token));
+    }
+
+    /** A lenient parser also has NaN and infinity. */
+    private static boolean isFinite(String token) {
+        return Character.isDigit(token.charAt(token.length() - 1));
+    }
+
+    /** Returns the error for a type that is written as <code>{}</code>, if it has data; otherwise null. */
+    public static @Nullable String whyDropped(Class<?> type) {
+        // Jackson finds such a helper on each lazily loaded entity.
+        if (type.getName().startsWith("org.hibernate.proxy.")) {
+            return null;
+        }
+        return Stream.<Class<?>>iterate(type, Objects::nonNull, Class::getSuperclass)
+                .flatMap(each -> Stream.of(each.getDeclaredFields()))
+                .filter(field -> isData(field, type))
+                .map(field -> "expected an object with a getter or a public field, but " + type.getName() + " has none, so its field "
+                        + field.getName() + " would be lost")
+                .findFirst().orElse(null);
+    }
+
+    private static boolean isData(Field field, Class<?> type) {
+        String name = field.getName().toLowerCase(Locale.ROOT);
+        return (field.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) == 0
+                && !field.isSynthetic()
+                && !field.isAnnotationPresent(JsonIgnore.class)
+                && Stream.of(type.getMethods()).noneMatch(
+                        method -> method.isAnnotationPresent(JsonIgnore.class) && method.getName().toLowerCase(Locale.ROOT).endsWith(name));
+    }
+
+    /**
+     * Returns a map in the order in which it is written: its own, or that of its keys if it has none. {@code Map.of} iterates
+     * differently in each JVM, and a repeated start of a saga must have the same bytes.
+     */
+    public static Map<?, ?> inOrder(Map<?, ?> map) {
+        // Only the JDK's maps are known to report their order.
+        boolean reports = (map instanceof HashMap || map.getClass().getName().startsWith("java.util.")) && !(map instanceof EnumMap);
+        if (map.size() < 2 || !reports || map.entrySet().spliterator().hasCharacteristics(Spliterator.ORDERED)) {
+            return map;
+        }
+        List<Map.Entry<?, ?>> entries = new ArrayList<>(map.entrySet());
+        try {
+            entries.sort(Comparator.comparing(Map.Entry::getKey, Comparator.nullsFirst(JsonRules::compareNaturally)));
+        } catch (ClassCastException notComparable) {
+            entries.sort(Comparator.comparing(entry -> String.valueOf(entry.getKey())));
+        }
+        Map<Object, @Nullable Object> sorted = new LinkedHashMap<>();
+        entries.forEach(entry -> sorted.put(entry.getKey(), entry.getValue()));
+        return sorted;
+    }
+
+    @SuppressWarnings("unchecked") // The caller catches the ClassCastException.
+    private static int compareNaturally(Object one, Object other) {
+        return ((Comparable<Object>) one).compareTo(other);
+    }
+}

@@ -1,0 +1,188 @@
+-- The outbox: your transaction writes what it has to say to others as a row here. `rail outbox run` sends each committed row to
+-- Ticketrail. Run this in the database and the schema of your tables; `rail outbox install` does it for you.
+--
+-- It is one statement. It creates what is missing, so it also upgrades the outbox of an earlier release, and keeps all rows.
+DO $install$
+DECLARE
+    callers_path text := current_setting('search_path');
+    installed_in text;
+BEGIN
+    -- Two programs that do this at one time do it one after the other.
+    PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'));
+    -- Opening a table makes this session see what the other one has created.
+    PERFORM FROM pg_trigger LIMIT 1;
+    SELECT (pg_identify_object('pg_class'::regclass, to_regclass('ticketrail_outbox'), 0)).schema INTO installed_in;
+
+    -- A complete outbox needs no lock and no privilege.
+    IF num_nulls(to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_renumbered'),
+            to_regclass('ticketrail_outbox_home'), to_regprocedure('ticketrail_outbox_shards()'),
+            to_regclass('ticketrail_outbox_waiting'), to_regclass('ticketrail_outbox_refused'),
+            to_regclass('ticketrail_outbox_held_up'), to_regclass('ticketrail_outbox_published')) = 0
+        AND (SELECT count(*) FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox')
+            AND tgname IN ('ticketrail_outbox_insert', 'ticketrail_outbox_defer', 'ticketrail_outbox_order')) = 3
+    THEN
+        RETURN;
+    END IF;
+
+    IF installed_in IS NULL THEN
+        CREATE TABLE ticketrail_outbox (
+            -- Triggers set these two. The id can change until the commit.
+            id           bigint      PRIMARY KEY,
+            shard        smallint    NOT NULL,
+            -- The receiver knows a repeated event by it: it is the header `event-id`.
+            event_id     uuid        NOT NULL DEFAULT gen_random_uuid(),
+            -- Where the row goes: one of the two.
+            queue        text,
+            topic        text,
+            -- What the row is about, such as an order number: its rows arrive in order, one after the other.
+            aggregate    text,
+            type         text        NOT NULL DEFAULT '',
+            content_type text        NOT NULL DEFAULT '',
+            -- The content, as text (JSON too) or as bytes: one of the two.
+            body         text,
+            body_bytes   bytea,
+            -- Objects of texts.
+            tags         jsonb       NOT NULL DEFAULT '{}' CHECK (jsonb_typeof(tags) = 'object'),
+            headers      jsonb       NOT NULL DEFAULT '{}' CHECK (jsonb_typeof(headers) = 'object'),
+            -- Only for queues: 0 to 9, and when the message becomes ready.
+            priority     smallint    CHECK (priority BETWEEN 0 AND 9),
+            available_at timestamptz CHECK (isfinite(available_at)),
+            created_at   timestamptz NOT NULL DEFAULT now(),
+            -- The relay sets these. A row with an error was refused for good: `rail outbox retry` has it sent again.
+            published_at timestamptz,
+            error        text,
+            -- Why the row had to wait when it was last tried, such as for a full queue.
+            waits_for    text,
+            CHECK (num_nonnulls(queue, topic) = 1),
+            CHECK (num_nonnulls(body, body_bytes) = 1),
+            CHECK (topic IS NULL OR num_nonnulls(priority, available_at) = 0)
+        ) WITH (
+            -- Each row is changed, which leaves old versions behind in the index of waiting rows.
+            autovacuum_vacuum_scale_factor = 0.01
+        );
+    ELSE
+        -- No transaction may begin under the old trigger and commit under the new ones.
+        LOCK TABLE ticketrail_outbox IN SHARE ROW EXCLUSIVE MODE;
+        PERFORM set_config('search_path', installed_in, true);
+    END IF;
+
+    -- Only what waits, however many old rows there are.
+    CREATE INDEX IF NOT EXISTS ticketrail_outbox_waiting ON ticketrail_outbox (shard, id) WHERE published_at IS NULL AND error IS NULL;
+    CREATE INDEX IF NOT EXISTS ticketrail_outbox_refused ON ticketrail_outbox (id) WHERE error IS NOT NULL;
+    CREATE INDEX IF NOT EXISTS ticketrail_outbox_held_up ON ticketrail_outbox (id) WHERE waits_for IS NOT NULL AND published_at IS NULL;
+    -- For the purge.
+    CREATE INDEX IF NOT EXISTS ticketrail_outbox_published ON ticketrail_outbox (published_at) WHERE published_at IS NOT NULL;
+
+    -- The number of shards, 1 to 64. Each has a relay of its own, and an aggregate belongs to one shard. More than one helps only
+    -- where one relay is too slow. `rail outbox install --shards 4` changes it, and gives the rows that wait to their new shards.
+    IF to_regprocedure('ticketrail_outbox_shards()') IS NULL THEN
+        CREATE FUNCTION ticketrail_outbox_shards() RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT 1';
+    END IF;
+
+    IF to_regclass('ticketrail_outbox_id') IS NULL THEN
+        -- Without a cache: a later row must never get a lower number.
+        CREATE SEQUENCE ticketrail_outbox_id CACHE 1;
+        PERFORM setval('ticketrail_outbox_id', max(id)) FROM ticketrail_outbox;
+    END IF;
+
+    -- Counts the ids that rows have given up at their commit, so that a resend can tell those gaps from purged rows.
+    CREATE SEQUENCE IF NOT EXISTS ticketrail_outbox_renumbered;
+    GRANT SELECT ON SEQUENCE ticketrail_outbox_renumbered TO PUBLIC;
+
+    -- Where the rows go: the first relay writes it, and a relay to another place refuses to work. Otherwise two relays could send the
+    -- same rows to two places. `rail outbox move` deletes the row, and the next relay writes its own.
+    CREATE TABLE IF NOT EXISTS ticketrail_outbox_home (
+        only_one  boolean PRIMARY KEY DEFAULT true CHECK (only_one),
+        cluster   text    NOT NULL,
+        namespace text    NOT NULL,
+        singleton text    NOT NULL
+    );
+
+    CREATE OR REPLACE FUNCTION ticketrail_outbox_insert() RETURNS trigger LANGUAGE plpgsql
+        -- So that your service needs only the right to insert rows, and finds the sequence from any schema.
+        SECURITY DEFINER SET search_path FROM CURRENT
+    AS $function$
+    BEGIN
+        NEW.id := nextval('ticketrail_outbox_id');
+        NEW.shard := mod(abs(coalesce(hashtext(NEW.aggregate), NEW.id)), ticketrail_outbox_shards());
+        -- Otherwise the relay could send a row that PostgreSQL forgets when it crashes.
+        IF current_setting('synchronous_commit') = 'off' THEN
+            PERFORM set_config('synchronous_commit', 'on', true);
+        END IF;
+        RETURN NEW;
+    END
+    $function$;
+
+    -- Within an aggregate, ids must follow the commits. So a committing transaction locks its aggregates, and draws new ids if others
+    -- have drawn some since. It takes these locks last of all, and in ascending order, so they are never part of a deadlock.
+    CREATE OR REPLACE FUNCTION ticketrail_outbox_commit() RETURNS trigger LANGUAGE plpgsql
+        SECURITY DEFINER SET search_path FROM CURRENT
+        -- It finds its rows by their ctid. A scan would make unrelated SERIALIZABLE transactions fail.
+        SET enable_seqscan = off
+    AS $function$
+    DECLARE
+        -- The aggregates share 256 locks, since PostgreSQL has room for only a few thousand.
+        bucket int := hashtext(NEW.aggregate) & 255;
+        buckets int[] := nullif(current_setting('ticketrail.outbox_buckets', true), '');
+        -- The last id of this transaction, or 0 if its ids have gaps.
+        last_id bigint := nullif(current_setting('ticketrail.outbox_last_id', true), '');
+    BEGIN
+        IF TG_OP = 'INSERT' THEN
+            IF bucket IS NULL AND buckets IS NULL THEN
+                RETURN NULL;
+            END IF;
+            PERFORM set_config('ticketrail.outbox_last_id',
+                CASE WHEN buckets IS NULL OR NEW.id = nullif(last_id, 0) + 1 THEN NEW.id::text ELSE '0' END, true);
+            IF bucket IS NOT NULL AND array_position(buckets, bucket) IS NULL THEN
+                PERFORM set_config('ticketrail.outbox_buckets', (buckets || bucket)::text, true);
+            END IF;
+            -- The update calls this function again, after all other deferred checks: those may wait for locks of their own.
+            SET CONSTRAINTS ticketrail_outbox_order DEFERRED;
+            UPDATE ticketrail_outbox SET event_id = event_id WHERE ctid = NEW.ctid AND id + 0 = NEW.id;
+            IF NOT FOUND THEN
+                UPDATE ticketrail_outbox SET event_id = event_id WHERE id = NEW.id;
+            END IF;
+            RETURN NULL;
+        END IF;
+        IF buckets IS NOT NULL THEN
+            FOR bucket IN SELECT unnest(buckets) ORDER BY 1 LOOP
+                PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'), bucket);
+            END LOOP;
+            PERFORM set_config('ticketrail.outbox_buckets', '', true);
+        END IF;
+        IF last_id IS DISTINCT FROM pg_sequence_last_value('ticketrail_outbox_id') THEN
+            PERFORM nextval('ticketrail_outbox_renumbered');
+            UPDATE ticketrail_outbox SET id = nextval('ticketrail_outbox_id') WHERE ctid = NEW.ctid AND id + 0 = NEW.id;
+            IF NOT FOUND THEN
+                UPDATE ticketrail_outbox SET id = nextval('ticketrail_outbox_id') WHERE id = NEW.id;
+            END IF;
+        END IF;
+        RETURN NULL;
+    END
+    $function$;
+
+    BEGIN
+        CREATE TRIGGER ticketrail_outbox_insert BEFORE INSERT ON ticketrail_outbox
+            FOR EACH ROW EXECUTE FUNCTION ticketrail_outbox_insert();
+    EXCEPTION WHEN duplicate_object THEN
+    END;
+    BEGIN
+        CREATE CONSTRAINT TRIGGER ticketrail_outbox_defer AFTER INSERT ON ticketrail_outbox INITIALLY DEFERRED
+            FOR EACH ROW EXECUTE FUNCTION ticketrail_outbox_commit();
+    EXCEPTION WHEN duplicate_object THEN
+    END;
+    BEGIN
+        CREATE CONSTRAINT TRIGGER ticketrail_outbox_order AFTER UPDATE OF event_id ON ticketrail_outbox INITIALLY DEFERRED
+            FOR EACH ROW WHEN (pg_trigger_depth() > 0) EXECUTE FUNCTION ticketrail_outbox_commit();
+    EXCEPTION WHEN duplicate_object THEN
+    END;
+
+    PERFORM set_config('search_path', callers_path, true);
+EXCEPTION WHEN insufficient_privilege OR read_only_sql_transaction THEN
+    IF installed_in IS NULL THEN
+        RAISE;
+    END IF;
+    -- The outbox of an earlier release still works.
+    RAISE WARNING USING MESSAGE = 'ticketrail_outbox is not upgraded: ' || SQLERRM, HINT = 'Run `rail outbox install` as its owner.';
+END
+$install$;

@@ -1,0 +1,103 @@
+package io.github.ticketrail.spring;
+
+import io.github.ticketrail.client.internal.DataTypes;
+import io.github.ticketrail.client.internal.JsonRules;
+import java.util.Map;
+import tools.jackson.core.JsonGenerator;
+import tools.jackson.core.JsonToken;
+import tools.jackson.core.type.WritableTypeId;
+import tools.jackson.databind.BeanDescription;
+import tools.jackson.databind.BeanProperty;
+import tools.jackson.databind.JavaType;
+import tools.jackson.databind.SerializationConfig;
+import tools.jackson.databind.SerializationContext;
+import tools.jackson.databind.ValueSerializer;
+import tools.jackson.databind.jsontype.TypeSerializer;
+import tools.jackson.databind.ser.ValueSerializerModifier;
+import tools.jackson.databind.ser.bean.BeanSerializerBase;
+import tools.jackson.databind.ser.impl.UnknownSerializer;
+import tools.jackson.databind.ser.jdk.MapSerializer;
+import tools.jackson.databind.ser.std.StdContainerSerializer;
+import tools.jackson.databind.type.MapType;
+
+/** Makes Jackson 3 refuse work that is not done and an object whose data it cannot see, and write each map in a stable order. */
+final class Jackson3Writing extends ValueSerializerModifier {
+    private static final long serialVersionUID = 1L;
+
+    @Override
+    public ValueSerializer<?> modifySerializer(SerializationConfig config, BeanDescription.Supplier bean, ValueSerializer<?> usual) {
+        Class<?> type = bean.getBeanClass();
+        boolean isEmpty = usual instanceof UnknownSerializer
+                || (usual instanceof BeanSerializerBase && !usual.properties().hasNext() && bean.get().findAnyGetter() == null);
+        String why = !DataTypes.isData(type) ? DataTypes.notData(type).getMessage() : isEmpty ? JsonRules.whyDropped(type) : null;
+        return why == null ? usual : new ValueSerializer<Object>() {
+            @Override
+            public void serialize(Object value, JsonGenerator json, SerializationContext context) {
+                throw new IllegalArgumentException(why);
+            }
+
+            @Override
+            public void serializeWithType(Object value, JsonGenerator json, SerializationContext context, TypeSerializer types) {
+                serialize(value, json, context);
+            }
+        };
+    }
+
+    @Override
+    public ValueSerializer<?> modifyMapSerializer(
+            SerializationConfig config, MapType type, BeanDescription.Supplier bean, ValueSerializer<?> usual) {
+        return usual instanceof MapSerializer maps ? new InOrder(maps) : usual;
+    }
+
+    private static final class InOrder extends StdContainerSerializer<Map<?, ?>> {
+        private final MapSerializer usual;
+
+        InOrder(MapSerializer usual) {
+            super(usual);
+            this.usual = usual;
+        }
+
+        @Override
+        public void serialize(Map<?, ?> map, JsonGenerator json, SerializationContext context) {
+            usual.serialize(JsonRules.inOrder(map), json, context);
+        }
+
+        /** The type id is that of the map itself, and not of its sorted copy. */
+        @Override
+        public void serializeWithType(Map<?, ?> map, JsonGenerator json, SerializationContext context, TypeSerializer types) {
+            WritableTypeId id = types.writeTypePrefix(json, context, types.typeId(map, JsonToken.START_OBJECT));
+            usual.serializeWithoutTypeInfo(JsonRules.inOrder(map), json, context);
+            types.writeTypeSuffix(json, context, id);
+        }
+
+        @Override
+        public ValueSerializer<?> createContextual(SerializationContext context, BeanProperty property) {
+            return new InOrder((MapSerializer) usual.createContextual(context, property));
+        }
+
+        @Override
+        protected StdContainerSerializer<?> _withValueTypeSerializer(TypeSerializer types) {
+            return new InOrder((MapSerializer) usual.withValueTypeSerializer(types));
+        }
+
+        @Override
+        public JavaType getContentType() {
+            return usual.getContentType();
+        }
+
+        @Override
+        public ValueSerializer<?> getContentSerializer() {
+            return usual.getContentSerializer();
+        }
+
+        @Override
+        public boolean hasSingleElement(Map<?, ?> map) {
+            return usual.hasSingleElement(map);
+        }
+
+        @Override
+        public boolean isEmpty(SerializationContext context, Map<?, ?> map) {
+            return usual.isEmpty(context, map);
+        }
+    }
+}
