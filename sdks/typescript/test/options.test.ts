@@ -89,6 +89,7 @@ test("a hook's value never drops the commit, and replaces no output in silence",
   const hooks: [Hook["handle"], output: unknown, followUps: number, warning: RegExp][] = [
     [(_, next) => Promise.all([next(), Promise.resolve(1)]), "own", 1, /^$/],
     [(_, next) => next().then(() => new Map().set(1, 2)), "own", 1, /cannot be an output/],
+    [(_, next) => next().then(() => [0].push(1)), "own", 1, /does not replace/],
     [(_, next) => next().then(() => "other"), "other", 1, /replaces the handler's output/],
     [(_, next) => next().then(() => withCommit({}, "meant")), "meant", 0, /^$/],
   ];

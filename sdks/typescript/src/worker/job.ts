@@ -180,6 +180,11 @@ export class Job {
       return result;
     }
     if (result.output.length > 0) {
+      // This is what `list.push(…)`, `set.delete(…)` or `count++` gives.
+      if (typeof returned === "number" || typeof returned === "boolean") {
+        this.host.warnOnce(`${hook} returns a ${typeof returned}, which does not replace the handler's output; return nothing`);
+        return result;
+      }
       this.host.warnOnce(
         `${hook} replaces the handler's output; return nothing to keep it, or withCommit({}, output) to mean it`,
       );
