@@ -8,10 +8,12 @@ import { inspect } from "node:util";
 import {
   installSchema,
   Participant,
+  PostgresInbox,
   TaskError,
   withCommit,
   type Database,
   type MarkedHandler,
+  type MessageResult,
   type WorkOptions,
 } from "@ticketrail/client";
 import { TestServer } from "@ticketrail/client/testing";
@@ -21,6 +23,8 @@ import { url, withDrizzle, withKnex, withKysely, withPg, withPrisma, withTypeOrm
 
 const pool = new pg.Pool({ connectionString: url });
 await pool.query("CREATE TABLE effects (id serial PRIMARY KEY, name text NOT NULL)");
+await pool.query("CREATE DATABASE second");
+const secondUrl = Object.assign(new URL(url ?? ""), { pathname: "/second" }).href;
 const server = await TestServer.start({ databaseUrl: url });
 after(() => server.stop().finally(() => pool.end()));
 const client = server.client({ logger: { warn: () => undefined } });
@@ -56,9 +60,14 @@ async function handled<Tx extends Database>(
   return during(work, () => queue.result(sent));
 }
 
-function suite<Tx extends Database>(name: string, orm: Orm<Tx>): void {
+function failureOf(result: MessageResult | undefined): string {
+  return result?.state === "deadLettered" ? `${result.code} ${result.text}` : "";
+}
+
+function suite<Tx extends Database>(name: string, open: (url?: string) => Orm<Tx> | Promise<Orm<Tx>>): void {
+  let orm: Orm<Tx>;
   describe(name, () => {
-    before(() => installSchema(orm.root));
+    before(async () => installSchema((orm = await open()).root));
     after(() => orm.close());
 
     it("sends if the transaction commits", async () => {
@@ -103,6 +112,92 @@ function suite<Tx extends Database>(name: string, orm: Orm<Tx>): void {
       assert.equal(await rows(queue), 0);
     });
 
+    it("writes no row after a ROLLBACK or a COMMIT in SQL", async () => {
+      const queue = `${name}.raw`;
+      for (const end of ["ROLLBACK", "COMMIT"]) {
+        const sending = orm.transaction(async (tx) => {
+          await orm.write(tx, queue);
+          await orm.run(tx, end);
+          await client.outbox(tx).queue(queue).send(1);
+        });
+        await assert.rejects(sending, /expected an open transaction/);
+      }
+      assert.equal(await rows(queue), 0);
+    });
+
+    it("keeps the ORM's isolation level, and runs again after a conflict", async () => {
+      const [queue, numbers] = [client.queue(`${name}.seats`), ["0", "1", "2", "3"]];
+      await server.apply(`
+        queues: { ${queue.name}: { outcome_retention: 1h, max_attempts: 1 } }
+        sagas: { ${name}-seats: { deadline: 10m, steps: [{ name: a, queue: ${name}.seat, retry: { max_attempts: 1 } }] } }`);
+      // Under READ COMMITTED, all that come at once get the last seat.
+      const sell = (seat: string) => async (_: unknown, __: unknown, tx: Tx) => {
+        const isFree = `NOT EXISTS (SELECT FROM effects WHERE name = '${seat}')`;
+        await orm.run(tx, `INSERT INTO effects (name) SELECT '${seat}' WHERE ${isFree}`);
+        await orm.run(tx, "INSERT INTO effects (name) SELECT current_setting('transaction_isolation') FROM pg_sleep(0.05)");
+      };
+      const [inbox, sagas, before] = [orm.inboxIn("serializable"), client.saga(`${name}-seats`), await effects("serializable")];
+      const participant = new Participant(client, inbox).stepInTransaction(`${name}.seat`, sell(`${name}.step`));
+      const [sent] = await Promise.all([
+        Promise.all(numbers.map((n) => queue.send(n))),
+        ...numbers.map((n) => sagas.start(n, n)),
+      ]);
+      const ended = await during(
+        async (signal) =>
+          void (await Promise.all([queue.workInTransaction(inbox, sell(queue.name), { signal }), participant.run({ signal })])),
+        () =>
+          Promise.all([
+            ...sent.map((one) => queue.result(one).then((result) => result?.state)),
+            ...numbers.map((n) => sagas.wait(n).then((saga) => saga?.phase)),
+          ]),
+      );
+      assert.deepEqual(new Set(ended), new Set(["acked", "completed"]));
+      assert.deepEqual(
+        [await effects(queue.name), await effects(`${name}.step`), await effects("serializable")],
+        [1, 1, before + 8],
+      );
+      await orm.transaction((tx) => client.outbox(tx).queue(`${name}.strict`).send(1, { group: "g" }), "serializable");
+      assert.equal(await rows(`${name}.strict`), 1);
+    });
+
+    it("keeps the ORM's transaction read-only", async () => {
+      const [reading, queue] = [{ ...orm, inbox: orm.inboxIn("readOnly") }, `${name}.reads`];
+      assert.equal((await handled(reading, queue, (_, __, tx) => orm.run(tx, "SELECT 1").then(() => undefined)))?.state, "acked");
+      assert.match(
+        failureOf(await handled(reading, queue, async (_, __, tx) => void (await orm.write(tx, queue)))),
+        /^25006 .*read-only/,
+      );
+      const refused = await orm
+        .transaction((tx) => client.outbox(tx).queue(queue).send(1), "readOnly")
+        .catch((error: unknown) => error);
+      assert.match(inspect(refused, { depth: 9 }), /read-only/);
+    });
+
+    it("keeps the timeout of a statement", async () => {
+      const queue = `${name}.slow`;
+      const result = await handled(orm, queue, async (_, __, tx) => {
+        await client.outbox(tx).queue(queue).send(1);
+        await orm.run(tx, "SET LOCAL statement_timeout = 20");
+        await orm.run(tx, "SELECT pg_sleep(60)");
+      });
+      assert.deepEqual([/statement timeout/.test(failureOf(result)), await rows(queue)], [true, 0]);
+    });
+
+    it("refuses an ORM on a second database", async (t) => {
+      const [other, queue] = [await open(secondUrl), `${name}.second`];
+      t.after(() => other.close());
+      await assert.rejects(
+        other.transaction((tx) => client.outbox(tx).queue(queue).send(1)),
+        /ticketrail_outbox.*installSchema/,
+      );
+      // Knex's own inbox is in the first database, and hands it a connection.
+      const inbox = name === "knex" ? other.inbox : new PostgresInbox(pool).withOrm<Tx>((run) => other.transaction(run));
+      assert.match(
+        failureOf(await handled({ ...other, inbox }, queue, () => assert.fail("it ran"))),
+        /^ROLLED_BACK .*(one pool|for second)/,
+      );
+    });
+
     it("stays on its side of a savepoint", async () => {
       const [inside, before] = [`${name}.inside`, `${name}.before`];
       await orm.transaction(async (tx) => {
@@ -134,8 +229,7 @@ function suite<Tx extends Database>(name: string, orm: Orm<Tx>): void {
         await orm.write(tx, queue);
         await orm.run(tx, "SELECT 1 / 0").catch(() => undefined);
       });
-      const failure = result?.state === "deadLettered" ? `${result.code} ${result.text}` : "";
-      assert.match(failure, /^ROLLED_BACK an earlier statement.*savepoint.*division by zero/);
+      assert.match(failureOf(result), /^ROLLED_BACK an earlier statement.*savepoint.*division by zero/);
       assert.equal(await effects(queue), 0);
     });
 
@@ -212,12 +306,41 @@ function suite<Tx extends Database>(name: string, orm: Orm<Tx>): void {
   });
 }
 
-suite("pg", withPg());
-suite("typeorm", await withTypeOrm());
-suite("drizzle", withDrizzle());
-suite("kysely", withKysely());
-suite("knex", withKnex());
-suite("prisma", withPrisma());
+suite("pg", withPg);
+suite("typeorm", withTypeOrm);
+suite("drizzle", withDrizzle);
+suite("kysely", withKysely);
+suite("knex", withKnex);
+suite("prisma", withPrisma);
+
+it("Prisma's own timeout rolls a handler back", async (t) => {
+  const orm = withPrisma(url, 500);
+  t.after(() => orm.close());
+  const result = await handled(orm, "prisma.expires", async (_, __, tx) => {
+    await orm.write(tx, "prisma.expires");
+    await until(() =>
+      orm.run(tx, "SELECT 1").then(
+        () => false,
+        () => true,
+      ),
+    );
+  });
+  assert.deepEqual([/expired|already closed/.test(failureOf(result)), await effects("prisma.expires")], [true, 0]);
+});
+
+it("a transaction of Prisma's own engine, which uses the extended protocol, is told from none", async (t) => {
+  const db = await pool.connect();
+  t.after(() => db.release(true));
+  const tx = {
+    [Symbol.for("prisma.client.transaction.id")]: "1",
+    $queryRawUnsafe: (text: string) => db.query(Object.assign({ text }, { queryMode: "extended" })),
+  };
+  await db.query("BEGIN");
+  await client.outbox(tx).queue("engine").send(1);
+  await db.query("COMMIT");
+  await assert.rejects(client.outbox(tx).queue("engine").send(1), /expected an open transaction/);
+  assert.equal(await rows("engine"), 1);
+});
 
 it("a handler that rolls back Knex's transaction is not marked as done", async (t) => {
   const orm = withKnex();
@@ -248,13 +371,4 @@ it("a query that has not run is refused", async (t) => {
   assert.equal(result?.state === "deadLettered" && result.code, "OUTPUT");
   const sending = drizzle.transaction((tx) => client.outbox(tx).queue("lazy").send(tx.execute("SELECT 1")));
   await assert.rejects(sending, /has not run/);
-});
-
-it("no handler runs in an ORM on another pool", async (t) => {
-  const [orm, other] = [withKysely(), withPg()];
-  t.after(() => Promise.all([orm.close(), other.close()]));
-  const inbox = other.inbox.withOrm<Parameters<typeof orm.write>[0]>((run) => orm.transaction(run));
-  const result = await handled({ ...orm, inbox }, "other", (_, __, tx) => orm.write(tx, "other"));
-  assert.match(result?.state === "deadLettered" ? result.text : "", /one pool/);
-  assert.equal(await effects("other"), 0);
 });

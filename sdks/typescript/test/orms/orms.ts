@@ -12,11 +12,16 @@ import type { PostgresDriver } from "typeorm/driver/postgres/PostgresDriver.js";
 
 import { PrismaClient, type Prisma } from "./prisma/client.js";
 
+/** What a transaction is asked for. An ORM without an option for `readOnly` sends it as SQL. */
+export type Mode = "serializable" | "readOnly";
+
 export interface Orm<Tx extends Database> {
   /** What is outside any transaction. */
   root: Database;
   inbox: PostgresInbox<Tx>;
-  transaction(work: (tx: Tx) => Promise<void>): Promise<unknown>;
+  /** The same inbox, whose ORM asks for a mode. */
+  inboxIn(mode: Mode): PostgresInbox<Tx>;
+  transaction(work: (tx: Tx) => Promise<void>, mode?: Mode): Promise<unknown>;
   /** Adds a row to the table `effects`, in the ORM's own way. */
   write(tx: Tx, name: string): PromiseLike<unknown>;
   /** Runs a statement, as early as the ORM can. */
@@ -27,15 +32,25 @@ export interface Orm<Tx extends Database> {
 export const url = process.env.DATABASE_URL;
 if (!url) throw new Error("expected an empty database in DATABASE_URL, but it is not set");
 
-export function withPg(): Orm<pg.PoolClient> {
-  const pool = new pg.Pool({ connectionString: url });
+const READ_ONLY = "SET TRANSACTION READ ONLY";
+
+export function withPg(connectionString = url): Orm<pg.PoolClient> {
+  const pool = new pg.Pool({ connectionString });
+  const begin = (mode?: Mode) =>
+    `BEGIN ${mode ? { serializable: "ISOLATION LEVEL SERIALIZABLE", readOnly: "READ ONLY" }[mode] : ""}`;
   return {
     root: pool,
     inbox: new PostgresInbox(pool),
-    async transaction(work) {
+    inboxIn: (mode) =>
+      new PostgresInbox(pool).withOrm<pg.PoolClient>(async (run, db) => {
+        await db.query(begin(mode));
+        await run(db);
+        await db.query("COMMIT");
+      }),
+    async transaction(work, mode) {
       const db = await pool.connect();
       try {
-        await db.query("BEGIN");
+        await db.query(begin(mode));
         await work(db);
         await db.query("COMMIT");
       } catch (error) {
@@ -51,30 +66,40 @@ export function withPg(): Orm<pg.PoolClient> {
   };
 }
 
-export async function withTypeOrm(): Promise<Orm<EntityManager>> {
+export async function withTypeOrm(connectionString = url): Promise<Orm<EntityManager>> {
   const columns = { id: { type: Number, primary: true, generated: true }, name: { type: String } } as const;
   const effects = new EntitySchema({ name: "effects", columns });
-  const dataSource = await new DataSource({ type: "postgres", url, entities: [effects] }).initialize();
+  const dataSource = await new DataSource({ type: "postgres", url: connectionString, entities: [effects] }).initialize();
   const pool = (dataSource.driver as PostgresDriver).master;
+  const transaction: Orm<EntityManager>["transaction"] = (work, mode) =>
+    mode === "serializable"
+      ? dataSource.transaction("SERIALIZABLE", work)
+      : dataSource.transaction(async (manager) => {
+          if (mode) await manager.query(READ_ONLY);
+          await work(manager);
+        });
   return {
     root: dataSource,
     inbox: new PostgresInbox(pool).withOrm<EntityManager>((run) => dataSource.transaction(run)),
-    transaction: (work) => dataSource.transaction(work),
+    inboxIn: (mode) => new PostgresInbox(pool).withOrm<EntityManager>((run) => transaction(run, mode)),
+    transaction,
     write: (manager, name) => manager.save(effects, { name }),
     run: (manager, sql) => manager.query(sql),
     close: () => dataSource.destroy(),
   };
 }
 
-export function withDrizzle() {
-  const pool = new pg.Pool({ connectionString: url });
+export function withDrizzle(connectionString = url) {
+  const pool = new pg.Pool({ connectionString });
+  const modes = { serializable: { isolationLevel: "serializable" }, readOnly: { accessMode: "read only" } } as const;
   const effects = pgTable("effects", { name: text() });
   const db = drizzle(pool, { schema: { effects } });
   type Tx = Parameters<Parameters<typeof db.transaction>[0]>[0];
   return {
     root: db,
     inbox: new PostgresInbox(pool).withOrm<Tx>((run) => db.transaction(run)),
-    transaction: (work) => db.transaction(work),
+    inboxIn: (mode) => new PostgresInbox(pool).withOrm<Tx>((run) => db.transaction(run, modes[mode])),
+    transaction: (work, mode?: Mode) => db.transaction(work, mode && modes[mode]),
     write: (tx, name) => tx.insert(effects).values({ name }),
     run: (tx, sql) => tx.execute(sql).execute(),
     close: () => pool.end(),
@@ -85,39 +110,57 @@ interface Tables {
   effects: { name: string };
 }
 
-export function withKysely(): Orm<Transaction<Tables>> {
-  const pool = new pg.Pool({ connectionString: url });
+export function withKysely(connectionString = url): Orm<Transaction<Tables>> {
+  const pool = new pg.Pool({ connectionString });
   const db = new Kysely<Tables>({ dialect: new PostgresDialect({ pool }) });
+  const modes = {
+    serializable: db.transaction().setIsolationLevel("serializable"),
+    readOnly: db.transaction().setAccessMode("read only"),
+  };
   return {
     root: db,
     inbox: new PostgresInbox(pool).withOrm<Transaction<Tables>>((run) => db.transaction().execute(run)),
-    transaction: (work) => db.transaction().execute(work),
+    inboxIn: (mode) => new PostgresInbox(pool).withOrm<Transaction<Tables>>((run) => modes[mode].execute(run)),
+    transaction: (work, mode) => (mode ? modes[mode] : db.transaction()).execute(work),
     write: (tx, name) => tx.insertInto("effects").values({ name }).execute(),
     run: (tx, sql) => tx.executeQuery(CompiledQuery.raw(sql)),
     close: () => pool.end(),
   };
 }
 
-export function withKnex(): Orm<Knex.Transaction> {
+export function withKnex(connectionString = url): Orm<Knex.Transaction> {
   const pool = new pg.Pool({ connectionString: url });
-  const knex = createKnex({ client: "pg", connection: url });
+  const knex = createKnex({ client: "pg", connection: connectionString });
+  const modes = { serializable: { isolationLevel: "serializable" }, readOnly: { readOnly: true } } as const;
   return {
     root: knex,
     inbox: new PostgresInbox(pool).withOrm<Knex.Transaction>((run, connection) => knex.transaction(run, { connection })),
-    transaction: (work) => knex.transaction(work),
+    inboxIn: (mode) =>
+      new PostgresInbox(pool).withOrm<Knex.Transaction>((run, connection) =>
+        knex.transaction(run, { connection, ...modes[mode] }),
+      ),
+    transaction: (work, mode) => knex.transaction(work, mode && modes[mode]),
     write: (tx, name) => tx("effects").insert({ name }),
     run: (tx, sql) => tx.raw(sql).then(() => undefined),
     close: () => knex.destroy().finally(() => pool.end()),
   };
 }
 
-export function withPrisma(): Orm<Prisma.TransactionClient> {
-  const pool = new pg.Pool({ connectionString: url });
-  const prisma = new PrismaClient({ adapter: new PrismaPg(pool), transactionOptions: { maxWait: 60_000, timeout: 60_000 } });
+export function withPrisma(connectionString = url, timeout = 60_000): Orm<Prisma.TransactionClient> {
+  const pool = new pg.Pool({ connectionString });
+  const prisma = new PrismaClient({ adapter: new PrismaPg(pool), transactionOptions: { maxWait: 60_000, timeout } });
+  const transaction: Orm<Prisma.TransactionClient>["transaction"] = (work, mode) =>
+    mode === "serializable"
+      ? prisma.$transaction(work, { isolationLevel: "Serializable" })
+      : prisma.$transaction(async (tx) => {
+          if (mode) await tx.$executeRawUnsafe(READ_ONLY);
+          await work(tx);
+        });
   return {
     root: prisma,
     inbox: new PostgresInbox(pool).withOrm<Prisma.TransactionClient>((run) => prisma.$transaction(run)),
-    transaction: (work) => prisma.$transaction(work),
+    inboxIn: (mode) => new PostgresInbox(pool).withOrm<Prisma.TransactionClient>((run) => transaction(run, mode)),
+    transaction,
     write: (tx, name) => tx.effects.create({ data: { name } }),
     run: (tx, sql) => tx.$executeRawUnsafe(sql).then(() => undefined),
     close: () => prisma.$disconnect().finally(() => pool.end()),
