@@ -49,7 +49,7 @@ async fn rows_follow_the_commits_and_keep_their_order_within_a_transaction() {
 }
 
 #[tokio::test]
-async fn a_commit_waits_for_one_of_the_same_aggregate_that_has_its_ids() {
+async fn a_commit_waits_only_for_one_of_the_same_aggregate() {
     let (_database, [first, second, look]) = open().await;
     // A cursor `WITH HOLD` runs its query after all deferred triggers, so the first commit stops there.
     run(&look, "SELECT pg_advisory_lock(7)").await;
@@ -64,6 +64,9 @@ async fn a_commit_waits_for_one_of_the_same_aggregate_that_has_its_ids() {
     };
     let then = async {
         waiting(1).await;
+        let others = "INSERT INTO ticketrail_outbox (queue, aggregate, body) SELECT 'mail', n, '' FROM generate_series(1, 1000) n";
+        run(&look, &format!("SET lock_timeout = '1s'; {others}")).await;
+        run(&look, "DELETE FROM ticketrail_outbox").await;
         tokio::join!(run(&second, "COMMIT"), async {
             waiting(2).await;
             run(&look, "SELECT pg_advisory_unlock(7)").await;

@@ -121,20 +121,23 @@ BEGIN
         SET enable_seqscan = off
     AS $function$
     DECLARE
-        -- The aggregates share 256 locks, since PostgreSQL has room for only a few thousand.
-        bucket int := hashtext(NEW.aggregate) & 255;
-        buckets int[] := nullif(current_setting('ticketrail.outbox_buckets', true), '');
+        -- The hash of this row's aggregate, and those of the transaction so far: each is 8 hex digits and a comma.
+        own text := lpad(to_hex(hashtext(NEW.aggregate)), 8, '0') || ',';
+        hashes text := nullif(current_setting('ticketrail.outbox_hashes', true), '');
+        -- PostgreSQL has room for only a few thousand locks. With more aggregates than this, a transaction locks the whole outbox.
+        most int := least(current_setting('max_locks_per_transaction')::int * current_setting('max_connections')::int / 4, 4096);
+        hash int;
         -- The last id of this transaction, or 0 if its ids have gaps.
         last_id bigint := nullif(current_setting('ticketrail.outbox_last_id', true), '');
     BEGIN
         IF TG_OP = 'INSERT' THEN
-            IF bucket IS NULL AND buckets IS NULL THEN
+            IF own IS NULL AND hashes IS NULL THEN
                 RETURN NULL;
             END IF;
             PERFORM set_config('ticketrail.outbox_last_id',
-                CASE WHEN buckets IS NULL OR NEW.id = nullif(last_id, 0) + 1 THEN NEW.id::text ELSE '0' END, true);
-            IF bucket IS NOT NULL AND array_position(buckets, bucket) IS NULL THEN
-                PERFORM set_config('ticketrail.outbox_buckets', (buckets || bucket)::text, true);
+                CASE WHEN hashes IS NULL OR NEW.id = nullif(last_id, 0) + 1 THEN NEW.id::text ELSE '0' END, true);
+            IF hashes IS NULL OR (octet_length(hashes) <= 9 * most AND strpos(hashes, own) = 0) THEN
+                PERFORM set_config('ticketrail.outbox_hashes', concat(hashes, own), true);
             END IF;
             -- The update calls this function again, after all other deferred checks: those may wait for locks of their own.
             SET CONSTRAINTS ticketrail_outbox_order DEFERRED;
@@ -144,11 +147,16 @@ BEGIN
             END IF;
             RETURN NULL;
         END IF;
-        IF buckets IS NOT NULL THEN
-            FOR bucket IN SELECT unnest(buckets) ORDER BY 1 LOOP
-                PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'), bucket);
+        IF octet_length(hashes) > 9 * most THEN
+            PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox_commit'));
+        ELSIF hashes IS NOT NULL THEN
+            PERFORM pg_advisory_xact_lock_shared(hashtext('ticketrail_outbox_commit'));
+            FOR hash IN SELECT ('x' || unnest(string_to_array(rtrim(hashes, ','), ',')))::bit(32)::int ORDER BY 1 LOOP
+                PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'), hash);
             END LOOP;
-            PERFORM set_config('ticketrail.outbox_buckets', '', true);
+        END IF;
+        IF hashes IS NOT NULL THEN
+            PERFORM set_config('ticketrail.outbox_hashes', '', true);
         END IF;
         IF last_id IS DISTINCT FROM pg_sequence_last_value('ticketrail_outbox_id') THEN
             PERFORM nextval('ticketrail_outbox_renumbered');
