@@ -61,9 +61,10 @@ func (c *contract) changeOwn(inbox Inbox, apply func(*record, time.Time)) (recor
 			return c.change(inbox, apply)
 		}
 		// A record that is older than its owner row, and than the saga itself, is that of an earlier saga.
+		// One that has failed is as good as none, and older workers must find this saga's record there.
 		earliest := min(o.created, since.AsTime().Add(-maxSkew).UnixMilli())
 		changed, err := c.change(inbox, func(r *record, now time.Time) {
-			if isTaken = r.state != stateNew && r.changedAt.UnixMilli() < earliest; !isTaken {
+			if isTaken = r.state != stateNew && r.state != stateFailed && r.changedAt.UnixMilli() < earliest; !isTaken {
 				apply(r, now)
 			}
 		})

@@ -16,6 +16,9 @@ const EVENT_ID: &str = "event-id";
 /// The header of a row that a lost cluster may have had. A saga that it starts is marked.
 pub(crate) const RESENT: &str = "ticketrail-resent";
 
+/// The header of such a row that says when it was written. A saga that it starts repeats only one that has started since.
+pub(crate) const FIRST_SENT: &str = "ticketrail-first-sent";
+
 /// The most bytes of the header that names the row.
 const ROW_HEADER_BYTES: usize = 256;
 
@@ -157,10 +160,9 @@ impl Row {
                 true => Ok(change.aged(age).with_default_id(&uuid(event_id))),
                 false => Err(format!("expected a change for {to}, but it is for {}", change.destination())),
             });
-            let change = change.map(|change| match headers.get(RESENT) {
-                Some(value) => change.with_header(RESENT, value),
-                None => change,
-            });
+            let resent = [RESENT, FIRST_SENT].into_iter().filter_map(|name| headers.get_key_value(name));
+            let change =
+                change.map(|change| resent.fold(change, |change, (name, value)| change.with_header(name, value)));
             let (content, wrong) = match change {
                 Ok(change) => (Content::Change(Box::new(change.of_row(&uuid(event_id)))), None),
                 Err(wrong) => (Content::Message(NewMessage::default()), Some(format!("body_bytes: {wrong}"))),

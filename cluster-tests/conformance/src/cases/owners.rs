@@ -31,7 +31,7 @@ pub(super) fn id_again(stage: &Stage<'_>) -> anyhow::Result<()> {
         driver.ask(json!({"do": "signal", "definition": definition, "id": id, "step": "shipped"})).map(drop)
     };
 
-    let (shipped, cancelled, old) = (("order", "shipped"), ("order", "cancelled"), ("order", "old"));
+    let (shipped, cancelled) = (("order", "shipped"), ("order", "cancelled"));
     again(shipped, "first")?;
     again(cancelled, "undone")?;
     ship(shipped)?;
@@ -58,13 +58,17 @@ pub(super) fn id_again(stage: &Stage<'_>) -> anyhow::Result<()> {
     until("the second saga to be forgotten", || judge.resend(shipped, &input("twin")))?;
     same("whose output a resent saga gets", output(shipped)?, "second")?;
 
-    // As 0.3.0 has left it, without an owner.
-    let (key, result) = (judge.idempotency_key(old, "pay", "do"), inbox::result(&json!({"of": "0.3.0"}), None));
-    inbox.write(&key, &Record { state: "done".to_owned(), epoch: 1, result: Some(result) })?;
-    inbox
-        .execute(&format!("UPDATE ticketrail_inbox SET changed_at = now() - interval '8 days' WHERE key = '{key}'"))?;
-    again(old, "new")?;
-    let later = driver.event("began", "new")?;
-    ensure!(later["idempotency_key"] != plain(old, "do"), "expected another key than that of the old saga: {later}");
+    // As 0.3.0 has left them, without an owner. Its workers may still do the undo, so a record that has failed is used again.
+    let result = inbox::result(&json!({"of": "0.3.0"}), None);
+    for (state, result, has_plain_key) in [("done", Some(result), false), ("failed", None, true)] {
+        let key = judge.idempotency_key(("order", state), "pay", "do");
+        inbox.write(&key, &Record { state: state.to_owned(), epoch: 1, result })?;
+        inbox.execute(&format!(
+            "UPDATE ticketrail_inbox SET changed_at = now() - interval '8 days' WHERE key = '{key}'"
+        ))?;
+        again(("order", state), state)?;
+        let later = driver.event("began", state)?;
+        same(&format!("whether {later} has the plain key"), later["idempotency_key"] == *key, has_plain_key)?;
+    }
     same("runs of the resent saga", driver.events("began", "twin").len(), 0)
 }

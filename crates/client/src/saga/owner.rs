@@ -95,10 +95,11 @@ where
             call.idempotency_key = call.key(&format!("{}@{origin}", if call.undo { "undo" } else { "do" }));
             return inbox.change(&call.forward_key, change).await;
         }
-        // A record that is older than its owner record, and than the saga itself, is that of an earlier saga.
+        // A record that is older than its owner record, and than the saga itself, is that of an earlier saga. One that has
+        // failed is as good as none, and older workers must find this saga's record there.
         let earliest = owner.created.min(repeats_since.unwrap_or(started).saturating_sub(SKEW_MS));
         let unless_taken = move |record: Option<Record>, now| match record {
-            Some(record) if millis(record.changed_at) < earliest => (record, None),
+            Some(record) if record.state != State::Failed && millis(record.changed_at) < earliest => (record, None),
             record => {
                 let (record, told) = change(record, now);
                 (record, Some(told))

@@ -446,7 +446,7 @@ pub struct SagaDelivery {
     pub outputs: Vec<SagaOutput>,
     /// When the saga started; `None`: the leader runs a version that does not say.
     pub started_at: Option<Timestamp>,
-    /// If its start was resent: a saga with its id that started at this time or later was lost, and this one repeats it.
+    /// After a restore: a saga with its id that started at this time or later was lost, and this one repeats it.
     pub repeats_since: Option<Timestamp>,
 }
 

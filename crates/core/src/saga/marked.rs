@@ -7,6 +7,7 @@
 
 use crate::fault::{Error, Fault};
 use crate::feature::Feature;
+use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::query::{HaltCause, SagaPhase};
 use crate::rejection::{Rejection, SagaStepRef, StepObstacle};
@@ -21,12 +22,16 @@ use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
 use crate::saga::{clock, give_up};
 use crate::state::Txn;
+use crate::time::Timestamp;
 
 /// The code of the steps at which a halted saga is stuck.
 const RESTORED: &str = "RESTORED";
 
 /// A start with this header, whatever its value, may have been carried out by an earlier cluster. Its saga is marked.
 pub const RESENT_HEADER: &str = "ticketrail-resent";
+
+/// Beside that, when the start was first made, in milliseconds since the Unix epoch.
+const FIRST_SENT_HEADER: &str = "ticketrail-first-sent";
 
 impl StartSaga {
     /// Makes the start count as resent if it was due before the last restore.
@@ -79,6 +84,22 @@ impl Instance {
         let own_ms = self.record.deadline_ms.saturating_sub(self.record.started_ms);
         let full_deadline_ms = own_ms.max(self.definition.deadline_ms);
         self.record.restored.get_or_insert(RestoredRecord { full_deadline_ms, halt: None });
+    }
+
+    /// The earliest start of a lost saga that this one may repeat. `None`: nothing can have been lost.
+    pub(crate) fn repeats_since(&self, txn: &Txn<'_>) -> Result<Option<Timestamp>, Fault> {
+        // A cluster that knew a saga which started since then would have taken this start for its duplicate.
+        let before = |ms: u64| self.record.started_ms.saturating_sub(ms);
+        let retained = before(self.definition.retention_ms.unwrap_or(limits::SAGA_RETENTION_DEFAULT_MS));
+        let headers = self.record.restored.map(|_| message::headers(txn, self.number, &self.record)).transpose()?;
+        let Some(headers) = headers.filter(|headers| headers.contains_key(RESENT_HEADER)) else {
+            let lost_until = txn.header.restored_ms.max(txn.header.doubt_until_ms);
+            return Ok((lost_until > retained).then_some(Timestamp(retained)));
+        };
+        // The outage may have lasted longer than the retention.
+        let first_sent = headers.get(FIRST_SENT_HEADER).and_then(|ms| ms.parse::<u64>().ok());
+        let first_sent = first_sent.map(|ms| ms.saturating_sub(limits::RESTORE_CLOCK_SKEW_MS));
+        Ok(Some(Timestamp(retained.min(first_sent.unwrap_or(before(limits::SAGA_RETENTION_DEFAULT_MS))))))
     }
 
     /// Whether it compensates only on proof: it is marked and running, and its pivot has not begun.

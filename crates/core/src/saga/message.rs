@@ -21,7 +21,6 @@ use crate::saga::at::{At, Item};
 use crate::saga::input;
 use crate::saga::instance::{Instance, SagaRecord};
 use crate::saga::items::{self, List};
-use crate::saga::marked::RESENT_HEADER;
 use crate::saga::parts::Part;
 use crate::saga::steps::Steps;
 use crate::state::Txn;
@@ -198,19 +197,9 @@ pub(crate) fn delivery(txn: &Txn<'_>, of: &StepOfMessage) -> Result<Option<SagaD
             found.push(SagaOutput { step: saga.name(from)?, output });
         }
     }
-    let (started_at, repeats_since) = (Some(Timestamp(saga.record.started_ms)), repeats_since(txn, &saga)?);
+    let (started_at, repeats_since) = (Some(Timestamp(saga.record.started_ms)), saga.repeats_since(txn)?);
     let message = SagaMessage { step: saga.name(of.at())?, undo: of.undo, saga: saga.record.key };
     Ok(Some(SagaDelivery { message, outputs: found, started_at, repeats_since }))
-}
-
-/// The earliest start of a saga that a resent one may repeat. Had the cluster known a saga that started within the retention, the
-/// resent start would have been its duplicate. A short retention may end during the outage, so it counts as the default.
-fn repeats_since(txn: &Txn<'_>, saga: &Instance) -> Result<Option<Timestamp>, Fault> {
-    if saga.record.restored.is_none() || !headers(txn, saga.number, &saga.record)?.contains_key(RESENT_HEADER) {
-        return Ok(None);
-    }
-    let retention = saga.definition.retention_ms.unwrap_or_default().max(limits::SAGA_RETENTION_DEFAULT_MS);
-    Ok(Some(Timestamp(saga.record.started_ms.saturating_sub(retention))))
 }
 
 /// What has become of a message that its saga no longer waits for.

@@ -6,7 +6,7 @@ use tokio_postgres::types::Type;
 
 use super::home::{home, nobody_works};
 use super::{COUNTED, Database, WAITS, check, shard_among};
-use crate::row::RESENT;
+use crate::row::{FIRST_SENT, RESENT};
 use crate::session::Transaction;
 use crate::{Error, Resent};
 
@@ -63,9 +63,10 @@ async fn may_be_purged(transaction: &Transaction<'_>, since: SystemTime) -> Resu
     Ok(transaction.one(sql, &[(&since, Type::TIMESTAMPTZ)]).await?.try_get(0)?)
 }
 
-/// The SQL that gives a row the header [`RESENT`].
+/// The SQL that gives a row the headers [`RESENT`] and [`FIRST_SENT`].
 fn flag() -> String {
-    format!("headers = headers || jsonb_build_object('{RESENT}', 'true')")
+    let written = "CASE WHEN isfinite(created_at) THEN (extract(epoch FROM created_at) * 1000)::bigint::text END";
+    format!("headers = headers || jsonb_build_object('{RESENT}', 'true', '{FIRST_SENT}', {written})")
 }
 
 /// The lost cluster may also have had a row that still waits: a relay sends a row before it marks it as published.

@@ -184,6 +184,9 @@ async fn a_saga_that_a_lost_row_starts_is_marked() {
     assert_eq!(resend(&shop, &since).1["resent"], 2);
     shop.change("DELETE FROM ticketrail_outbox WHERE queue = 'bulk' AND headers ? 'ticketrail-resent'").await;
     assert_eq!(shop.number("SELECT count(*) FROM ticketrail_outbox").await, 4);
+    let dated = "SELECT count(*) FROM ticketrail_outbox \
+                 WHERE abs((headers ->> 'ticketrail-first-sent')::bigint - extract(epoch FROM created_at) * 1000) <= 1";
+    assert_eq!(shop.number(dated).await, 4);
     start(&shop, "new").await;
     relay_all(&shop).await;
 

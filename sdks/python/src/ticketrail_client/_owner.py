@@ -45,7 +45,7 @@ def _enter(started: int, repeats_since: int | None, is_taken: bool, record: Reco
 
 
 def _unless_older(earliest: int, change: Change, record: Record | None, now: datetime) -> Record:
-    return record if record and _time.millis(record.changed_at) < earliest else change(record, now)
+    return record if record and record.state != "failed" and _time.millis(record.changed_at) < earliest else change(record, now)
 
 
 async def change_own(store: Store, call: Call, change: Change) -> Record:
@@ -64,6 +64,7 @@ async def change_own(store: Store, call: Call, change: Change) -> Record:
             call.idempotency_key = saga.idempotency_key = call._key(f"undo@{origin}") if call.undo else call.forward_key
             return await store(call.forward_key, change)
         # A record that is older than its owner record, and than the saga itself, is that of an earlier saga.
+        # One that has failed is as good as none, and older workers must find this saga's record there.
         earliest = min(owner.created, (started if repeats_since is None else repeats_since) - _SKEW_MS)
         record = await store(call.forward_key, partial(_unless_older, earliest, change))
         if _time.millis(record.changed_at) >= earliest:

@@ -37,9 +37,10 @@ export async function changeOwn<T>(
     );
     if (origin !== first) return { told: await store.change(keyOf(saga, "do", origin), transition), origin };
     // A record that is older than its owner record, and than the saga itself, is that of an earlier saga.
+    // One that has failed is as good as none, and older workers must find this saga's record there.
     const earliest = Math.min(created, (repeatsSince ?? startedAt) - SKEW_MS);
     const changed = await store.change<{ told: T } | undefined>(plainKey, (record, now) => {
-      if (record && record.changedAt < earliest) return [record, undefined];
+      if (record && record.state.name !== "failed" && record.changedAt < earliest) return [record, undefined];
       const [next, told] = transition(record, now);
       return [next, { told }];
     });

@@ -118,6 +118,36 @@ fn a_late_cancel_that_is_sent_again_makes_a_marked_saga_stuck() -> Done {
     end(&world)
 }
 
+#[test]
+fn a_worker_learns_which_lost_sagas_this_one_may_repeat() -> Done {
+    const WEEK: u64 = 7 * 24 * HOUR;
+    let mut world = defined(SagaDefinition { retention_ms: Some(HOUR), ..definition(vec![pay()]) })?;
+    world.outage(5 * WEEK)?;
+    // How long before its own start that reaches.
+    let reach = |world: &mut World, id: &str, headers: &[(&str, String)]| {
+        let headers = headers.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
+        let start = SagaVerb::Start(StartSaga { input: ORDER.into(), headers, ..StartSaga::default() });
+        let change = SagaChange { saga: Some(key(id)), verb: Some(start) };
+        world.play(commit(vec![change], vec![], true))?.map_err(|refusal| format!("{refusal:?}"))?;
+        let step =
+            work_off(world, "payment.hold")?.pop().and_then(|delivery| delivery.saga).ok_or("expected a step")?;
+        let started_at = step.started_at.ok_or("expected a start")?;
+        Ok::<_, String>(step.repeats_since.map(|since| started_at.0 - since.0))
+    };
+    assert_eq!(reach(&mut world, "never restored", &[])?, None);
+    restore(&mut world, 1_000)?;
+    assert_eq!(reach(&mut world, "after a restore", &[])?, Some(HOUR));
+    world.outage(2 * HOUR)?;
+    assert_eq!(reach(&mut world, "long after it", &[])?, None);
+    let resent = || (RESENT_HEADER, "true".to_owned());
+    assert_eq!(reach(&mut world, "resent", &[resent()])?, Some(WEEK));
+    for (id, age, expected) in [("an old row", 4 * WEEK, 4 * WEEK + 60_000), ("a new row", 0, HOUR)] {
+        let first_sent = ("ticketrail-first-sent", (world.now.cluster - age).to_string());
+        assert_eq!(reach(&mut world, id, &[resent(), first_sent])?, Some(expected), "{id}");
+    }
+    Ok(())
+}
+
 /// The earlier cluster started this saga after the restored moment, and may have completed it.
 #[test]
 fn a_saga_whose_start_is_resent_is_marked() -> Done {

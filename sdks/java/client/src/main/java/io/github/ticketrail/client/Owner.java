@@ -40,8 +40,11 @@ record Owner(long first, long latest, long created) {
         Owner owner = enter(records, saga, start, false);
         if (start.origin(owner) == owner.first) {
             // A record that is older than its owner row, and than the saga itself, is that of an earlier saga.
+            // One that has failed is as good as none, and older workers must find this saga's record there.
             long earliest = Math.min(owner.created, start.since - SKEW);
-            Predicate<StepRecord> isTaken = record -> record.state() != State.NEW && record.changedAt().toEpochMilli() < earliest;
+            Predicate<StepRecord> isTaken = record -> record.state() != State.NEW
+                    && record.state() != State.FAILED
+                    && record.changedAt().toEpochMilli() < earliest;
             StepRecord.Changed plain =
                     records.change(saga.forwardKey(), (before, now) -> isTaken.test(before) ? before : change.apply(before, now));
             if (!isTaken.test(plain.record())) {
