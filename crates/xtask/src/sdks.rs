@@ -2,10 +2,11 @@
 //!
 //! - [`sdk`]: which SDKs there are; [`tasks`]: runs their scripts; [`follow`], [`results`]: read and count what those report;
 //! - [`together`]: the conformance suite, the tutorials, QuickCart and the benchmark;
-//! - [`arguments`]: the command line.
+//! - [`releases`]: the tests of earlier releases; [`arguments`]: the command line.
 
 mod arguments;
 mod follow;
+mod releases;
 mod results;
 mod sdk;
 mod tasks;
@@ -42,6 +43,7 @@ It ends with the time of each step and `N passed, N failed`. Cargo checks the Ru
                  --kill-leaders  runs on three nodes, and kills their leader again and again
   tutorials    runs the first-saga tutorial in each language, exactly as its page says
   quickcart    runs QuickCart with workers in all languages, and its audit
+  releases     runs each release's own tests and examples against today's SDKs; not for Rust
 
   --rail PROGRAM  tests against this program instead of building one
 
@@ -100,6 +102,10 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
             sdks.build(&mut report);
             add_quickcart(&sdks, &rail, &mut report);
         }
+        Task::Releases => {
+            sdks.build(&mut report);
+            releases::add(&sdks, &rail, &mut report);
+        }
     }
     Ok(report.finish())
 }
@@ -153,6 +159,7 @@ pub(crate) fn add_campaign(workspace: &Workspace, report: &mut Report) {
         suite.tutorials(report);
     }
     add_quickcart(&sdks, &rail, report);
+    releases::add(&sdks, &rail, report);
 }
 
 /// Adds the campaign of the example shops to `report`.

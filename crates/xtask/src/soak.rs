@@ -16,7 +16,7 @@ counts as one, except for interop, sdks and shops, whose tests are counted. The 
   planted     each planted bug must be caught by a seed          (cargo xtask planted)
   drills      every drill, with a few rounds of its fault        (cargo xtask chaos --short)
   interop     other projects' clients, also while leaders die    (cargo xtask interop --kill-leader 10s)
-  sdks        the suite as leaders die, tutorials, QuickCart     (cargo xtask sdks TASK)
+  sdks        kills, tutorials, QuickCart, the releases' tests   (cargo xtask sdks TASK)
   shops       the example shops: their tests, and under kills    (cluster-tests/shops/soak.py)
   flash-sale  20 s of overload, with each order accounted for    (cargo xtask bench flash-sale)
   upgrade     from each release: forward, back, forward again    (cargo xtask upgrade)

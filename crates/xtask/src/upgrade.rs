@@ -30,8 +30,8 @@ const PROGRAMS: [&str; 2] = ["rail", "released-sdk"];
 
 /// A line of the list of releases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Release {
-    name: &'static str,
+pub(crate) struct Release {
+    pub(crate) name: &'static str,
     commit: &'static str,
     drill: &'static str,
 }
@@ -62,7 +62,7 @@ pub(crate) fn drills(workspace: &Workspace, names: &[String]) -> Result<Vec<(Str
     built.into_iter().map(drill).collect()
 }
 
-fn releases() -> impl Iterator<Item = Release> {
+pub(crate) fn releases() -> impl Iterator<Item = Release> {
     RELEASES.lines().filter(|line| !line.starts_with('#')).filter_map(|line| {
         let mut words = line.split_whitespace();
         Some(Release { name: words.next()?, commit: words.next()?, drill: words.next()? })
@@ -110,8 +110,8 @@ fn build(workspace: &Workspace, release: Release) -> Result<PathBuf, String> {
     Ok(folder)
 }
 
-/// Writes the tree of a release to `source`, with today's profiles and with the SDK program.
-fn export(workspace: &Workspace, release: Release, source: &Path) -> Result<(), String> {
+/// Writes the tree of a release to `source`, in place of what is there.
+pub(crate) fn unpack(workspace: &Workspace, release: Release, source: &Path) -> Result<(), String> {
     if source.exists() {
         fs::remove_dir_all(source).map_err(failed("remove", source))?;
     }
@@ -121,8 +121,12 @@ fn export(workspace: &Workspace, release: Release, source: &Path) -> Result<(), 
     git.current_dir(workspace.root()).args(["archive", "--output"]).arg(&archive).arg(release.commit);
     succeeds(&mut git).map_err(|problem| format!("{problem}; a shallow clone needs `git fetch --unshallow`"))?;
     // Two releases have packages of the same name and version, which cargo tells apart only by the times of their files.
-    succeeds(Command::new("tar").arg("-xmf").arg(&archive).arg("-C").arg(source))?;
+    succeeds(Command::new("tar").arg("-xmf").arg(&archive).arg("-C").arg(source))
+}
 
+/// The same, with today's profiles and with the SDK program.
+fn export(workspace: &Workspace, release: Release, source: &Path) -> Result<(), String> {
+    unpack(workspace, release, source)?;
     let manifest = source.join("Cargo.toml");
     let patched = with_profiles_of(&read(&manifest)?, &read(&workspace.root().join("Cargo.toml"))?)?;
     fs::write(&manifest, patched).map_err(failed("write", &manifest))?;

@@ -18,15 +18,17 @@ pub(super) enum Task {
     Conformance,
     Tutorials,
     Quickcart,
+    Releases,
 }
 
-const TASKS: [(&str, Task); 6] = [
+const TASKS: [(&str, Task); 7] = [
     ("generate", Task::Generate),
     ("lint", Task::Lint),
     ("test", Task::Test),
     ("conformance", Task::Conformance),
     ("tutorials", Task::Tutorials),
     ("quickcart", Task::Quickcart),
+    ("releases", Task::Releases),
 ];
 
 /// The languages that take part.
@@ -81,7 +83,9 @@ impl Arguments {
         if task == Task::Quickcart && !names.is_empty() {
             return Err(format!("expected no language after quickcart, which runs all, but got `{}`", names.join(" ")));
         }
-        if matches!(task, Task::Generate | Task::Lint | Task::Test) && names.iter().any(|name| name == RUST) {
+        if matches!(task, Task::Generate | Task::Lint | Task::Test | Task::Releases)
+            && names.iter().any(|name| name == RUST)
+        {
             return Err(format!("expected a language in sdks/, but got `{RUST}`, which `cargo xtask check` covers"));
         }
         Ok(Arguments { task, languages: Languages::parse(&names)?, options, rail })

@@ -151,7 +151,7 @@ impl<'a> Sdks<'a> {
     }
 
     /// Runs `work` for each SDK, as the step `name` of `report`. Returns those without a failure or a skipped test.
-    fn each(&self, name: &str, report: &mut Report, work: impl Fn(Sdk) -> Tally + Sync) -> Vec<Sdk> {
+    pub(super) fn each(&self, name: &str, report: &mut Report, work: impl Fn(Sdk) -> Tally + Sync) -> Vec<Sdk> {
         let (mut fine, mut parts) = (Vec::new(), Vec::new());
         if self.usable.is_empty() {
             return fine;

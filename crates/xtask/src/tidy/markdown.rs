@@ -18,6 +18,13 @@ pub(super) fn breaches(tree: &Tree) -> Vec<String> {
                     .push(format!("{path}:{number}: expected the link `{target}` to lead somewhere, but {problem}"));
             }
         }
+        for (number, target, test) in named_tests(&file.text) {
+            let has_test =
+                resolve(path, target).and_then(|place| tree.file(&place)).is_some_and(|file| file.text.contains(test));
+            if !has_test {
+                breaches.push(format!("{path}:{number}: expected the test {test:?} in {target}, but it is not there"));
+            }
+        }
         for (number, name) in without_target(&file.text) {
             breaches.push(format!("{path}:{number}: expected a line `[{name}]: target`, but there is none"));
         }
@@ -112,6 +119,16 @@ pub(super) fn links(text: &str) -> Vec<(usize, String)> {
     found
 }
 
+/// The links that name a test in their title, as `[honoured](FILE "test: NAME")`, with their line numbers from 1.
+fn named_tests(text: &str) -> Vec<(usize, &str, &str)> {
+    let mut found = Vec::new();
+    for (number, line) in prose(text) {
+        let titled = line.split("](").skip(1).filter_map(|rest| rest.split_once("\")")?.0.split_once(" \"test: "));
+        found.extend(titled.map(|(target, test)| (number, target, test)));
+    }
+    found
+}
+
 /// The names of tests in `[name]` for which no line gives the target, with their line numbers from 1.
 fn without_target(text: &str) -> Vec<(usize, &str)> {
     let is_test =
@@ -168,6 +185,20 @@ mod tests {
 
     fn check(files: &[(&str, &str)]) -> Vec<String> {
         breaches(&Tree::of(files.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned()))))
+    }
+
+    #[test]
+    fn a_test_that_a_link_names_is_in_its_file() {
+        let with = |test: &str| {
+            let page = format!("[a](b.md), [honoured](../a_test.go \"test: {test}\")");
+            let files = [("docs/b.md", page.as_str()), ("a_test.go", "func TestKeepsItsLevel() {}")];
+            breaches(&Tree::of(files.map(|(path, text)| (path.to_owned(), text.to_owned()))))
+        };
+        assert_eq!(with("TestKeepsItsLevel"), Vec::<String>::new());
+        assert_eq!(
+            with("TestGone"),
+            ["docs/b.md:1: expected the test \"TestGone\" in ../a_test.go, but it is not there"]
+        );
     }
 
     #[test]
