@@ -7,12 +7,12 @@ would prove nothing there: instead, a row that nobody commits or rolls back is l
 from __future__ import annotations
 
 import contextlib
+import contextvars
 import inspect
 import sys
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Any, Protocol
-from uuid import UUID
 
 from . import _causes, _dual_write
 from ._rows import OutboxRow
@@ -20,12 +20,12 @@ from ._rows import OutboxRow
 _INSERT = "INSERT INTO ticketrail_outbox ({}, created_at) VALUES ({}, clock_timestamp())"
 _COLUMNS = ", ".join(OutboxRow._fields)
 _POSITIONAL = _INSERT.format(_COLUMNS, "%s, %s, %s, %s")
-_WITH_EVENT_ID = _INSERT.format(f"{_COLUMNS}, event_id", "%s, %s, %s, %s, %s")
 _NAMED = _INSERT.format(_COLUMNS, ", ".join(f":{column}" for column in OutboxRow._fields))
 # psycopg2 and asyncpg do not see a COMMIT or a ROLLBACK that was sent as SQL, and would commit the row at once. These fail then.
 _PROBE = ("SAVEPOINT ticketrail_outbox", "RELEASE ticketrail_outbox")
 _NO_TRANSACTION = "25P01"
 _UNDEFINED_TABLE = "42P01"
+_in_run_handler = contextvars.ContextVar("ticketrail_in_run_handler", default=False)
 
 
 class OutboxAdapter(Protocol):
@@ -97,20 +97,31 @@ def _probing() -> Iterator[None]:
         raise
 
 
-def insert_with_django(connection: Any, row: OutboxRow, event_id: UUID | None = None) -> None:
+def insert_with_django(connection: Any, row: OutboxRow) -> None:
     _require_open(is_open_in_django(connection), f"transaction.atomic(using={connection.alias!r})")
     with suggesting_migrate(), connection.cursor() as cursor:
         connection.validate_no_broken_transaction()
         # On the driver's cursor, so that a test's `assertNumQueries` counts only the row.
         with _probing(), connection.wrap_database_errors:
-            cursor.cursor.execute("; ".join(_PROBE))
-        cursor.execute(*((_POSITIONAL, row) if event_id is None else (_WITH_EVENT_ID, (*row, event_id))))
+            for statement in _PROBE:
+                cursor.cursor.execute(statement)
+        cursor.execute(_POSITIONAL, row)
+
+
+@contextlib.contextmanager
+def counting_test_transaction() -> Iterator[None]:
+    """For `run_handler`, where the transaction of Django's TestCase stands for the one that an inbox gives a handler."""
+    token = _in_run_handler.set(True)
+    try:
+        yield
+    finally:
+        _in_run_handler.reset(token)
 
 
 def is_open_in_django(connection: Any) -> bool:
     if connection.in_atomic_block:
         # `commit_on_exit` is false if autocommit was off before the outermost block.
-        return _dual_write.is_in_atomic(connection) or not connection.commit_on_exit
+        return _dual_write.is_in_atomic(connection) or _in_run_handler.get() or not connection.commit_on_exit
     return not connection.get_autocommit()
 
 

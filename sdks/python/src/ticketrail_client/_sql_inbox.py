@@ -53,7 +53,7 @@ class SqlInbox(Inbox):
     def _begin(self, idle: float, is_async: bool, *, for_handler: bool = False) -> AbstractAsyncContextManager[Transaction]:
         """A transaction that commits at the end, unless there is an error. Unless `is_async`, it blocks and never suspends.
 
-        A handler's has the isolation level that the program has chosen. The inbox's own are READ COMMITTED.
+        A handler's has the isolation level that the program has chosen. The inbox's own are READ COMMITTED where possible.
         """
 
     def forget(self, keep: float | timedelta) -> int:

@@ -109,7 +109,9 @@ class PostgresInbox(SqlInbox):
             used = pool.take()
             db = _Transaction(used or await self._connect(is_async), idle)
             try:
-                await db.run(db.settings if for_handler else f"{READ_COMMITTED}; {db.settings}")
+                if not for_handler:
+                    await db.run(READ_COMMITTED)
+                await db.run(db.settings)
                 return db
             except BaseException as error:
                 db.raw.pgconn.finish()

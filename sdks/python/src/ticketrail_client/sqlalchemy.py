@@ -17,12 +17,13 @@ from sqlalchemy.orm import sessionmaker
 from . import _adapters, _io, _sqlalchemy_ends
 from ._errors import RetryError
 from ._sql_inbox import KEEP_MARKERS, SqlInbox
-from ._sql_transaction import IN_FAILED_TRANSACTION, SILENCE, Transaction, outage, resolved
+from ._sql_transaction import IN_FAILED_TRANSACTION, READ_COMMITTED, SILENCE, Transaction, outage, resolved
 
 __all__ = ["SQLAlchemyInbox"]
 
 # The transaction holds the lock of its own id, and so does each open savepoint in which something was written.
 _HAS_WRITTEN = "SELECT count(*) > 1 FROM pg_locks WHERE locktype = 'transactionid' AND pid = pg_backend_pid()"
+_LEVEL_IS_FIXED = "25001"
 _DISCARDED = {
     "rollback": "expected a handler that keeps its changes, but its session was rolled back; "
     "put a statement that may fail into `begin_nested()`",
@@ -66,10 +67,7 @@ class SQLAlchemyInbox(SqlInbox):
         session = self._sessions(bind=connection, join_transaction_mode="create_savepoint")
         db = _Transaction(connection, session, idle, is_async)
         try:
-            if not for_handler:
-                # Not as SQL: a listener for `begin` may run a query first.
-                await db.attempt(partial(connection.execution_options, isolation_level="READ COMMITTED"))
-            await db.attempt(db.begin)
+            await db.attempt(partial(db.begin, for_handler))
             yield db
             await db.commit(connection.commit)
         finally:
@@ -79,6 +77,13 @@ class SQLAlchemyInbox(SqlInbox):
                 await db.roll_back(connection.invalidate)
             await db.roll_back(session.close, limit=SILENCE)
             await db.roll_back(connection.close, limit=SILENCE)
+
+
+def _is_idle(raw: Any) -> bool:
+    """Whether the driver is known to have sent no BEGIN. The first way is asyncpg's, the second that of psycopg and psycopg2."""
+    if hasattr(raw, "is_in_transaction"):
+        return not raw.is_in_transaction()
+    return getattr(getattr(raw, "info", None), "transaction_status", None) == 0
 
 
 class _Transaction(Transaction):
@@ -96,16 +101,35 @@ class _Transaction(Transaction):
         self._is_invalidated = self._closes_clean = False
         self._discarded_by: str | None = None
 
-    async def begin(self) -> None:
+    async def begin(self, for_handler: bool) -> None:
         _adapters.require_no_autocommit(self._blocking)
         if self.db.get_bind() is not self._blocking:
             raise TypeError("expected a session that uses the connection which it is given, but its `get_bind` chooses another")
+        if not for_handler:
+            await self._read_committed()
         _sqlalchemy_ends.leave_to_inbox(self._session)
         _sqlalchemy_ends.leave_to_inbox(self._blocking)
         _sqlalchemy_ends.on_end(self._session, self._after_end)
         _sqlalchemy_ends.before(self._session, "close", self._before_close)
         _sqlalchemy_ends.before(self._blocking, "invalidate", self._before_invalidate)
         await self.execute(self.settings, None)
+
+    async def _read_committed(self) -> None:
+        """If a listener has run a query, the transaction keeps the program's level.
+
+        Not with the option `isolation_level`, after which SQLAlchemy resets the connection to a level that may not be its own.
+        """
+        if not self._blocking.in_transaction():
+            await resolved(self._connection.begin())
+        if not _is_idle(self.raw):
+            return
+        try:
+            await self.execute(READ_COMMITTED, None)
+        except exc.DBAPIError as error:
+            if self.sqlstate(error) != _LEVEL_IS_FIXED:
+                raise
+            # A listener runs its query before each statement, so it will do so again.
+            await resolved(self._connection.rollback())
 
     def stop_watching(self) -> None:
         self._is_watching = False

@@ -18,7 +18,7 @@ from importlib import metadata
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, TypedDict
 
-from . import _bodies, _io, _pb, _run, _time
+from . import _adapters, _bodies, _io, _pb, _run, _time
 from ._aio import AsyncClient
 from ._client import Client
 from ._core import telemetry
@@ -85,13 +85,15 @@ class Handled:
 def run_handler(handler: Callable[..., object], body: object, **options: Unpack[TaskOptions]) -> Handled:
     """Encodes `body` as a send does, and runs a handler as a worker does. An `async def` one runs on a new event loop."""
     route, job = _prepare(handler, body, options)
-    return _handled((asyncio.run if route.is_async else _io.drive)(judge(route, job)), job)
+    with _adapters.counting_test_transaction():
+        return _handled((asyncio.run if route.is_async else _io.drive)(judge(route, job)), job)
 
 
 async def run_handler_async(handler: Callable[..., object], body: object, **options: Unpack[TaskOptions]) -> Handled:
     """As `run_handler`, on the running event loop."""
     route, job = _prepare(handler, body, options)
-    return _handled(await judge(route, job), job)
+    with _adapters.counting_test_transaction():
+        return _handled(await judge(route, job), job)
 
 
 def _prepare(function: Callable[..., object], body: object, options: TaskOptions) -> tuple[Route, Job]:

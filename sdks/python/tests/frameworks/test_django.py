@@ -11,10 +11,10 @@ from django.db import IntegrityError, OperationalError, ProgrammingError, close_
 
 from shop.models import LedgerEntry, Order
 from support import ROOT, stats, until
-from ticketrail_client import AsyncClient, Call, Hook, Outgoing, PermanentError, RetryError, Task, _dual_write
+from ticketrail_client import AsyncClient, Call, Hook, Outgoing, PermanentError, RetryError, Task, _dual_write, schema
 from ticketrail_client.django import DjangoInbox, get_client, outbox
 from ticketrail_client.django.testing import running_server
-from ticketrail_client.testing import Server
+from ticketrail_client.testing import Server, run_handler
 
 
 class Refusing(Hook):
@@ -57,6 +57,29 @@ def test_the_transaction_of_a_test_is_no_atomic_block(django_assert_num_queries:
         outbox().queue("mail").send(1)
     with transaction.atomic(), django_assert_num_queries(1):
         outbox().queue("mail").send(1)
+
+
+@pytest.mark.django_db
+def test_the_transaction_of_a_test_counts_in_run_handler() -> None:
+    def handle(body: object) -> None:
+        outbox().queue("mail").send(body)
+
+    assert run_handler(handle, 1).verdict == "ack"
+    with pytest.raises(RuntimeError, match=r"transaction\.atomic"):
+        handle(1)
+
+
+def test_the_relay_of_a_test_has_the_connections_search_path(transactional_db: None) -> None:
+    runs('CREATE SCHEMA "Our app"; SET search_path = "Our app"')()
+    try:
+        runs(schema.INSTALL)()
+        with running_server("queues: { mail: {} }", workers=False) as node:
+            with transaction.atomic():
+                outbox().queue("mail").send(1)
+            node.advance(0)
+            assert stats(node, "mail")["enqueued"] == 1
+    finally:
+        runs('RESET search_path; DROP SCHEMA "Our app" CASCADE')()
 
 
 def test_migrate_upgrades_the_tables_of_a_release(transactional_db: None) -> None:

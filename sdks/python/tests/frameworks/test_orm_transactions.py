@@ -7,9 +7,10 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
+from django.core.handlers.base import BaseHandler
 from django.db import connection, connections, transaction
-from sqlalchemy import create_engine, text
-from sqlalchemy.ext.asyncio import create_async_engine
+from sqlalchemy import create_engine, event, text
+from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import Session, sessionmaker
 
 from shop.models import LedgerEntry
@@ -26,9 +27,10 @@ from test_transactions import (  # noqa: F401
     test_the_isolation_level_is_kept,
 )
 from test_transactions import test_a_call_follows_the_transaction_that_it_is_given as follows_its_transaction
-from ticketrail_client import AsyncClient, Client, Inbox, Outbox
+from ticketrail_client import AsyncClient, Client, Inbox, Outbox, _io
+from ticketrail_client._sql_transaction import resolved
 from ticketrail_client.django import DjangoInbox, _databases, outbox
-from ticketrail_client.django.testing import _url
+from ticketrail_client.django.testing import _url, running_server
 from ticketrail_client.sqlalchemy import SQLAlchemyInbox
 from ticketrail_client.testing import Server
 from transactions import Psycopg, first_attempt
@@ -152,24 +154,112 @@ def send(group: str, using: str | None = None) -> None:
 
 
 @only_django
-def test_a_call_follows_the_block_of_another_database_inside_ours(stack: Django) -> None:
+def test_the_innermost_block_must_be_of_the_outboxs_database(stack: Django) -> None:
+    refused = functools.partial(pytest.raises, RuntimeError, match="but it is of 'billing'")
     with block("default"):
-        with block("billing"):
-            send("both commit")
-            with block("billing", rolls_back=True):
-                send("its savepoint rolls back")
         with block("billing", rolls_back=True):
-            send("it rolls back")
+            with refused():
+                send("theirs is the innermost")
             send("ours by name", "default")
-    with block("billing"), block("default"), block("billing", rolls_back=True):
-        send("its savepoint inside ours rolls back")
+            with block("default"):
+                send("ours is the innermost again")
+            with refused():
+                send("theirs is the innermost again")
+        send("theirs has ended")
+    with block("billing"), block("default"), block("billing"), refused():
+        send("their savepoint is the innermost")
     with block("billing", rolls_back=True), block("default"):
-        send("ours is the innermost")
-    with block("default", rolls_back=True), block("billing"):
+        send("ours is inside theirs")
+    with block("billing"), block("default", rolls_back=True):
         send("ours rolls back")
-    with block("billing"), pytest.raises(RuntimeError, match="using='default'"):
+    with block("billing"), refused():
         send("ours is not open")
-    assert column(stack.url, GROUPS) == ["both commit", "ours by name", "ours is the innermost"]
+    assert column(stack.url, GROUPS) == [
+        "ours by name",
+        "ours is the innermost again",
+        "theirs has ended",
+        "ours is inside theirs",
+    ]
+
+
+@only_django
+@pytest.mark.parametrize("order", [("default", "billing"), ("billing", "default")])
+def test_atomic_requests_work_in_any_order(stack: Django, monkeypatch: pytest.MonkeyPatch, order: tuple[str, str]) -> None:
+    def view(fails: bool) -> None:
+        send(f"fails: {fails}")
+        with block("billing"), pytest.raises(RuntimeError, match="but it is of 'billing'"):
+            send("in a block of the view")
+        if fails:
+            raise KeyError
+
+    for alias in order:
+        monkeypatch.setitem(connections[alias].settings_dict, "ATOMIC_REQUESTS", True)
+    monkeypatch.setattr(connections, "settings", {alias: connections[alias].settings_dict for alias in order})
+    atomic_view = BaseHandler().make_view_atomic(view)
+    atomic_view(fails=False)
+    with pytest.raises(KeyError):
+        atomic_view(fails=True)
+    assert column(stack.url, GROUPS) == ["fails: False"]
+
+
+@only_django
+def test_every_statement_can_be_prepared(server: Server, name: str, stack: Django) -> None:
+    stack._set(server_side_binding=True, prepare_threshold=0)
+    assert DjangoInbox().forget(1_000) == 0
+    assert first_attempt(server, name, stack.inbox(), "step", lambda body, db: send("prepared")) is None
+    assert column(stack.url, GROUPS) == ["prepared"]
+    with running_server(workers=False):
+        assert column(stack.url, GROUPS) == []
+
+
+async def levels(inbox: Any, is_async: bool = False) -> list[str]:
+    """Of a transaction of the inbox's own, and then of a handler's."""
+    found = []
+    for for_handler in (False, True):
+        async with inbox._begin(60, is_async, for_handler=for_handler) as db:
+            found.append((await db.run("SHOW transaction_isolation"))[0])
+    return found
+
+
+@only_django
+def test_an_execute_wrapper_may_run_a_query_first(stack: Django) -> None:
+    def query_first(execute: Any, sql: str, params: object, many: bool, context: Any) -> object:
+        context["cursor"].cursor.execute("SELECT 1")
+        return execute(sql, params, many, context)
+
+    stack.choose_serializable()
+    with connection.execute_wrapper(query_first):
+        assert _io.drive(levels(DjangoInbox())) == ["read committed", "serializable"]
+
+
+@pytest.mark.parametrize("driver", ["psycopg", "psycopg2", "asyncpg"])
+def test_listeners_keep_their_isolation_level(rail_database_url: str, driver: str) -> None:
+    def choose(raw: Any, _: object) -> None:
+        raw.cursor().execute("SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL SERIALIZABLE")
+        raw.commit()
+
+    queries = {
+        "close": lambda *_: None,
+        "checkout": lambda raw, *_: raw.cursor().execute("SELECT 1"),
+        "engine_connect": lambda db: db.scalar(text("SELECT 1")),
+        "begin": lambda db: db.connection.cursor().execute("SELECT 1"),
+        "before_cursor_execute": lambda db, *_: db.connection.cursor().execute("SELECT 1"),
+    }
+
+    async def levels_with(listened: str) -> list[str]:
+        is_async = driver == "asyncpg"
+        url = rail_database_url.replace("postgresql:", f"postgresql+{driver}:")
+        engine = (create_async_engine if is_async else create_engine)(url, pool_size=1)
+        blocking = engine.sync_engine if is_async else engine
+        event.listen(blocking, "connect", choose)
+        event.listen(blocking, listened, queries[listened])
+        try:
+            return await levels(SQLAlchemyInbox((async_sessionmaker if is_async else sessionmaker)(engine)), is_async)
+        finally:
+            await resolved(engine.dispose())
+
+    expected = {listened: ["serializable"] * 2 for listened in queries} | {"close": ["read committed", "serializable"]}
+    assert {listened: asyncio.run(levels_with(listened)) for listened in queries} == expected
 
 
 @each_place
@@ -183,7 +273,8 @@ def test_a_handlers_writes_to_another_database_are_named(
         assert "writes to the database" not in caplog.text
         with block("billing", rolls_back=True):
             LedgerEntry.objects.using("billing").create(kind="dropped")
-            send("dropped")
+            with pytest.raises(RuntimeError, match="but it is of 'billing'"):
+                send("refused")
         LedgerEntry.objects.using("billing").create(kind="kept")
 
     monkeypatch.setattr(_databases, "_warned", set())

@@ -1,6 +1,7 @@
 """The backend for Django's tasks."""
 
 import contextlib
+import functools
 import importlib
 import math
 from collections.abc import Iterator
@@ -12,12 +13,13 @@ import django
 import pytest
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
-from django.db import connection, transaction
+from django.core.handlers.base import BaseHandler
+from django.db import connection, connections, transaction
 from django.utils import timezone
 
 from shop.models import LedgerEntry
 from support import stats
-from ticketrail_client.django import _workers, get_client
+from ticketrail_client.django import _databases, _workers, get_client
 from ticketrail_client.django.backend import _priority
 from ticketrail_client.django.testing import running_server
 from ticketrail_client.testing import Server
@@ -112,16 +114,53 @@ def test_a_task_has_the_isolation_level_of_its_database(node: Server, monkeypatc
 
 
 @pytest.mark.django_db(transaction=True, databases="__all__")
-def test_a_task_follows_the_transaction_of_another_database(node: Server) -> None:
-    with transaction.atomic("billing"), pytest.raises(RuntimeError, match="only 'billing' has one"):
-        note.enqueue("refused")
-    with transaction.atomic():
-        with transaction.atomic("billing"):
-            note.enqueue("both commit")
-        with contextlib.suppress(KeyError), transaction.atomic("billing"):
-            note.enqueue("rolled back")
-            raise KeyError
-    assert kinds_after(node, minutes=1) == ["both commit"]
+def test_a_task_follows_only_the_outboxs_database(
+    node: Server, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_databases, "_warned_of_tasks", set())
+    with transaction.atomic(), transaction.atomic("billing"):
+        with pytest.raises(RuntimeError, match="but it is of 'billing'"):
+            note.enqueue("refused")
+        with transaction.atomic():
+            note.enqueue("ours is the innermost")
+        transaction.set_rollback(True, "billing")
+    assert "a task is enqueued" not in caplog.text
+    with transaction.atomic("billing"):
+        note.enqueue("warned")
+        with transaction.atomic():
+            transaction.on_commit(functools.partial(note.enqueue, "after ours"))
+    assert caplog.text.count("a task is enqueued in a transaction of the database 'billing'") == 1
+    assert kinds_after(node, minutes=1) == ["after ours", "ours is the innermost", "warned"]
+
+
+@pytest.mark.django_db(transaction=True, databases="__all__")
+def test_a_view_enqueues_with_atomic_requests_in_any_order(node: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    def view() -> None:
+        note.enqueue("at once")
+        transaction.on_commit(functools.partial(note.enqueue, "on commit"))
+
+    for order in (("default", "billing"), ("billing", "default")):
+        with monkeypatch.context() as patch:
+            for alias in order:
+                patch.setitem(connections[alias].settings_dict, "ATOMIC_REQUESTS", True)
+            patch.setattr(connections, "settings", {alias: connections[alias].settings_dict for alias in order})
+            BaseHandler().make_view_atomic(view)()
+    assert kinds_after(node, minutes=1) == ["at once", "at once", "on commit", "on commit"]
+
+
+@pytest.mark.parametrize(
+    ("options", "problems"),
+    [
+        ({"TIMEOUT": timedelta(minutes=1), "CONCURRENCY": 2, "LEASE": 5, "DRAIN": 1, "NAME": "b", "REUSE_THREADS": True}, []),
+        ({"TIMEOUT": 5}, ["ticketrail.E003"]),
+    ],
+)
+def test_only_options_that_change_a_result_are_compared(settings: Any, options: dict[str, object], problems: list[str]) -> None:
+    settings.TASKS = {
+        "default": {"BACKEND": settings.BACKEND, "OPTIONS": {"TIMEOUT": 60}},
+        "twin": {"BACKEND": settings.BACKEND, "OPTIONS": options},
+    }
+    assert [problem.id for problem in checks.run_checks()] == problems
 
 
 def test_backends_share_a_queue_only_with_the_same_options(transactional_db: None, settings: Any) -> None:

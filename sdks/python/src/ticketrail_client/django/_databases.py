@@ -3,89 +3,88 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import re
-import uuid
 from collections.abc import Callable, Iterator
-from functools import partial
 from typing import Any
 
-from django.db import Error, connections
+from django.db import connections
+from django.db.backends.signals import connection_created
 
 from .. import _adapters
 from .._core import log
 from .._dual_write import is_in_atomic
 from .._rows import OutboxRow
 
-# The other conditions are those of an index.
-_DISCARD = "DELETE FROM ticketrail_outbox WHERE event_id = ANY (%s) AND published_at IS NULL AND error IS NULL"
-# libpq's status of a transaction that is open and has not failed.
-_IN_TRANSACTION = 2
 _WRITES = re.compile(r"\s*(INSERT|UPDATE|DELETE|MERGE)\b", re.IGNORECASE)
 _warned: set[str] = set()
+_warned_of_tasks: set[str] = set()
+_entries = itertools.count(1)
 
 
-def _others_in_atomic(ours: Any) -> list[Any]:
-    return [other for other in connections.all(initialized_only=True) if other is not ours and is_in_atomic(other)]
+class _Blocks(list[Any]):
+    """A connection's `atomic_blocks`, which also knows when each was entered. Django keeps no order across databases."""
+
+    def __init__(self, blocks: list[Any]) -> None:
+        super().__init__(blocks)
+        self.entered: dict[int, int] = {}
+
+    def append(self, block: Any) -> None:
+        self.entered[len(self)] = next(_entries)
+        super().append(block)
 
 
-def require_no_other_transaction(ours: Any) -> None:
-    if (others := _others_in_atomic(ours)) and not _adapters.is_open_in_django(ours):
+def keep_order_of_blocks(connection: Any, **_: object) -> None:
+    if not isinstance(connection.atomic_blocks, _Blocks):
+        connection.atomic_blocks = _Blocks(connection.atomic_blocks)
+
+
+# Django makes a new list whenever it connects.
+connection_created.connect(keep_order_of_blocks)
+
+
+def _last_entered(connection: Any) -> int:
+    """When the innermost block was entered. It is 0 if there is none, or only that of a test or a request."""
+    blocks = connection.atomic_blocks
+    # A request's blocks stand for one transaction, and nest in whatever order DATABASES has.
+    of_request = 1 if connection.settings_dict["ATOMIC_REQUESTS"] else 0
+    if not isinstance(blocks, _Blocks) or sum(not block._from_testcase for block in blocks) <= of_request:
+        return 0
+    return blocks.entered.get(len(blocks) - 1, 0)
+
+
+def _require_innermost(ours: Any) -> None:
+    innermost = max(connections.all(initialized_only=True), key=_last_entered, default=ours)
+    entered = getattr(ours.atomic_blocks, "entered", {}).get(len(ours.atomic_blocks) - 1, 0)
+    if innermost is not ours and _last_entered(innermost) > entered:
         raise RuntimeError(
-            f"expected a transaction of the database {ours.alias!r}, which has the outbox, but only {others[0].alias!r} has one; "
-            f"put `transaction.atomic(using={ours.alias!r})` around it, or use `on_commit`"
+            f"expected the innermost `atomic` block to be of the database {ours.alias!r}, which has the outbox, but it is of "
+            f"{innermost.alias!r}, whose rollback would not take the call back; move the call out of that block, or put "
+            f"`transaction.atomic(using={ours.alias!r})` around the call"
         )
 
 
+def check_enqueue(ours: Any) -> None:
+    """With no transaction of ours it only warns, since our `on_commit` callbacks run while an outer database is still open."""
+    if _adapters.is_open_in_django(ours):
+        _require_innermost(ours)
+        return
+    for other in connections.all(initialized_only=True):
+        if is_in_atomic(other) and other.alias not in _warned_of_tasks:
+            _warned_of_tasks.add(other.alias)
+            text = "a task is enqueued in a transaction of the database %r, but the outbox is in %r: a rollback keeps it"
+            log.warning(text, other.alias, ours.alias)
+
+
 class Innermost:
-    """An adapter whose rows also follow the blocks of other databases that lie between our transaction and the call."""
+    """An adapter that refuses a call whose innermost block is of another database."""
 
     def __init__(self, ours: Any) -> None:
         self._ours = ours
 
     def insert_outbox_row(self, row: OutboxRow) -> None:
-        others = _others_in_atomic(self._ours)
-        event_id = uuid.uuid4() if others else None
-        _adapters.insert_with_django(self._ours, row, event_id)
-        for other in others:
-            if "_ticketrail_rows" not in vars(other):
-                other._ticketrail_rows = _Rows(other)
-            other._ticketrail_rows.open.append((self._ours, event_id, set(other.savepoint_ids)))
-
-
-class _Rows:
-    """The rows that were written during the transaction of another database. Django has no signal for its rollbacks."""
-
-    def __init__(self, other: Any) -> None:
-        # Each with its connection, its event id, and the savepoints that the other database had.
-        self.open: list[tuple[Any, uuid.UUID, set[str | None]]] = []
-        other.commit = partial(self._commit, other.commit)
-        other.rollback = partial(self._roll_back, other.rollback)
-        other.savepoint_rollback = partial(self._roll_back, other.savepoint_rollback)
-
-    def _commit(self, commit: Callable[[], None]) -> None:
-        commit()
-        self.open.clear()
-
-    def _roll_back(self, roll_back: Callable[..., None], sid: str | None = None) -> None:
-        ended = [row for row in self.open if sid is None or sid in row[2]]
-        self.open = [row for row in self.open if sid is not None and sid not in row[2]]
-        try:
-            roll_back() if sid is None else roll_back(sid)
-        finally:
-            for ours in {connection for connection, _, _ in ended}:
-                _discard(ours, [event_id for connection, event_id, _ in ended if connection is ours])
-
-
-def _discard(ours: Any, event_ids: list[uuid.UUID]) -> None:
-    # Blocks nest. So if ours has ended, it was the inner one, and has decided. If it has failed, it takes the rows with it.
-    if not is_in_atomic(ours) or ours.needs_rollback or ours.connection.info.transaction_status != _IN_TRANSACTION:
-        return
-    try:
-        with ours.cursor() as cursor:
-            cursor.execute(_DISCARD, [event_ids])
-    except Error as error:
-        # `atomic` would swallow the database's own error here.
-        raise RuntimeError(f"expected to discard the outbox calls of a block that has rolled back, but {error}") from error
+        _require_innermost(self._ours)
+        _adapters.insert_with_django(self._ours, row)
 
 
 @contextlib.contextmanager

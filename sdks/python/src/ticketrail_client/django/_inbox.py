@@ -42,7 +42,9 @@ class DjangoInbox(SqlInbox):
         try:
             await db.attempt(partial(db.enter, block))
             try:
-                await db.run(db.settings if for_handler else f"{READ_COMMITTED}; {db.settings}")
+                if not for_handler:
+                    await db.attempt(db.read_committed)
+                await db.run(db.settings)
                 with noting_other_writes(connection):
                     yield db
             except BaseException as error:
@@ -73,6 +75,11 @@ class _Transaction(Transaction):
             raise RuntimeError("expected the inbox to begin a transaction of its own, but one is open, or AUTOCOMMIT is off")
         block.__enter__()
         self.raw = self.db.connection
+
+    def read_committed(self) -> None:
+        # On the driver's cursor: an `execute_wrapper` may run a query first, after which the level is fixed.
+        with self.db.wrap_database_errors, self.raw.cursor() as cursor:
+            cursor.execute(READ_COMMITTED)
 
     async def execute(self, sql: str, values: Sequence[object] | None) -> Any:
         with suggesting_migrate(), self.db.cursor() as cursor:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+from datetime import timedelta
 from typing import Any
 
 import django
@@ -16,6 +17,12 @@ from .._worker import BaseWorker
 from ._project import configured, imported
 
 
+def _deciding_options(backend: Any) -> tuple[bool, object]:
+    """Those that can change the result of a task."""
+    timeout = backend.options.get("TIMEOUT")
+    return bool(backend.options.get("TRANSACTION")), timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
+
+
 def _task_backends() -> list[Any]:
     entries = getattr(settings, "TASKS", None) or {}
     kinds = {alias: import_string(entry["BACKEND"]) for alias, entry in entries.items()}
@@ -23,10 +30,10 @@ def _task_backends() -> list[Any]:
     backends = [kind(alias, entries[alias]) for alias, kind in kinds.items() if hasattr(kind, "_ticketrail_workers")]
     for one, other in itertools.combinations(backends, 2):
         shared = set(one.queues) & set(other.queues)
-        if shared and {"TRANSACTION": False, **one.options} != {"TRANSACTION": False, **other.options}:
+        if shared and _deciding_options(one) != _deciding_options(other):
             raise ImproperlyConfigured(
-                f"expected the same OPTIONS for {one.alias!r} and {other.alias!r} in TASKS, since the workers of both take any "
-                f"task from the queue {min(shared)!r}, but they differ; give each backend QUEUES of its own"
+                f"expected the same TRANSACTION and TIMEOUT for {one.alias!r} and {other.alias!r} in TASKS, since the workers of "
+                f"both take any task from the queue {min(shared)!r}, but they differ; give each backend QUEUES of its own"
             )
     return backends
 

@@ -2,8 +2,10 @@
 
 from django.apps import AppConfig
 from django.core import checks
+from django.db import connections
 from django.db.models.signals import pre_migrate
 
+from ._databases import keep_order_of_blocks
 from ._project import check_settings
 from ._schema import install_unless_migrated
 from ._workers import check_task_backends
@@ -23,3 +25,6 @@ class TicketrailConfig(AppConfig):
         checks.register(check_settings)
         checks.register(check_task_backends)
         pre_migrate.connect(install_unless_migrated, sender=self)
+        # Those that were opened before this app was imported.
+        for connection in connections.all(initialized_only=True):
+            keep_order_of_blocks(connection)

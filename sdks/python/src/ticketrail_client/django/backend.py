@@ -23,7 +23,7 @@ from .._errors import PermanentError
 from .._settings import WorkerOptions
 from .._task import Task
 from .._worker import Worker
-from ._databases import require_no_other_transaction
+from ._databases import check_enqueue
 from ._inbox import DjangoInbox
 from ._project import database, get_client, outbox
 
@@ -70,10 +70,10 @@ class TaskBackend(_BaseTaskBackend):
     def enqueue(self, task: Any, args: Sequence[object], kwargs: Mapping[str, object]) -> Any:
         """Writes the task to the outbox: in the open transaction, or else in one of its own.
 
-        Raises RuntimeError if only another database has an open transaction, whose rollback the task would outlive.
+        Raises RuntimeError in a block of another database inside that transaction: the task would outlive its rollback.
         """
         self.validate_task(task)
-        require_no_other_transaction(connections[database()])
+        check_enqueue(connections[database()])
         now = timezone.now()
         result = self._result(task, uuid.uuid4().hex, now, args, kwargs)
         fields = {"id": result.id, "task": task.module_path, "args": result.args, "kwargs": result.kwargs}
@@ -124,7 +124,7 @@ class TaskBackend(_BaseTaskBackend):
         # An ImportError is a retry: during a deployment, another worker may have the task already.
         if not isinstance(task := import_string(path), _base.Task):
             raise PermanentError("DECODE", f"expected a task at {path}, but it is a {type(task).__name__}")
-        # Backends that share a queue have the same options, so any of their workers may run it.
+        # Backends that share a queue have the same TRANSACTION and TIMEOUT, so any of their workers may run it.
         sharing = [alias for alias, entry in settings.TASKS.items() if message.queue in entry.get("QUEUES", ["default"])]
         backend = sent["backend"] if sent.get("backend") in sharing else self.alias
         return self._result(task.using(backend=backend, queue_name=message.queue, priority=priority), *fields)

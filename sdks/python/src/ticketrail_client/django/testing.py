@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 from collections.abc import Iterator
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -22,15 +23,17 @@ __all__ = ["running_server"]
 
 # The settings that name a real cluster, or say how to reach it.
 _OF_CLUSTER = {**{name.upper(): value for name, value in _isolated({}).items()}, "TOKEN_FILE": "", "TOKEN_FUNCTION": None}
+# The relay would create a second outbox if another schema came first.
+_SEARCH_PATH = """SELECT concat(CAST(relnamespace AS regnamespace), ',', current_setting('search_path'))
+    FROM pg_class WHERE oid = CAST('ticketrail_outbox' AS regclass)"""
 
 
-def _url(connection: Any) -> str:
+def _url(connection: Any, **parameters: str) -> str:
     """Where the connection really leads, whichever settings and variables have chosen that."""
     info = connection.connection.info
     login = ":".join(quote(part, safe="") for part in (info.user, info.password) if part)
-    return (
-        f"postgres://{login}@/{quote(info.dbname, safe='')}?{urlencode({'host': info.host, 'port': info.port}, quote_via=quote)}"
-    )
+    query = urlencode({"host": info.host, "port": info.port, **parameters}, quote_via=quote)
+    return f"postgres://{login}@/{quote(info.dbname, safe='')}?{query}"
 
 
 @contextlib.contextmanager
@@ -38,7 +41,7 @@ def running_server(*definitions: str | os.PathLike[str], workers: bool = True) -
     """Starts a node with the relay of the test database, applies the definitions, and runs the project's workers on threads.
 
     `get_client` uses that node meanwhile. The outbox and the inbox are emptied first, which Django does not do between tests.
-    The test must commit its transactions, as in a `TransactionTestCase`.
+    Only the database of `TICKETRAIL["DATABASE"]` is relayed. The test must commit, as in a `TransactionTestCase`.
     """
     # Django's test environment adds this attribute.
     if not hasattr(mail, "outbox"):
@@ -50,9 +53,12 @@ def running_server(*definitions: str | os.PathLike[str], workers: bool = True) -
             "use TransactionTestCase, or django_db(transaction=True)"
         )
     with suggesting_migrate(), connection.cursor() as cursor:
-        cursor.execute("DELETE FROM ticketrail_outbox; DELETE FROM ticketrail_inbox")
+        cursor.execute("DELETE FROM ticketrail_outbox")
+        cursor.execute("DELETE FROM ticketrail_inbox")
+        cursor.execute(_SEARCH_PATH)
+        search_path = re.sub(r"[\s\\]", r"\\\g<0>", cursor.fetchone()[0])
     with contextlib.ExitStack() as running:
-        server = running.enter_context(Server(database_url=_url(connection)))
+        server = running.enter_context(Server(database_url=_url(connection, options=f"-c search_path={search_path}")))
         running.enter_context(override_settings(TICKETRAIL={**configured(), **_OF_CLUSTER, "ADDRESSES": server.address}))
         running.enter_context(get_client())
         for each in definitions:
