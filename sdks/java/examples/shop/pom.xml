@@ -15,6 +15,8 @@
   <properties>
     <maven.install.skip>true</maven.install.skip>
     <spring-boot.version>4.2.0</spring-boot.version>
+    <!-- The last one with an open-source licence. -->
+    <liquibase.version>4.33.0</liquibase.version>
   </properties>
 
   <dependencyManagement>
@@ -76,6 +78,12 @@
     <dependency>
       <groupId>org.awaitility</groupId>
       <artifactId>awaitility</artifactId>
+      <scope>test</scope>
+    </dependency>
+    <dependency>
+      <groupId>org.liquibase</groupId>
+      <artifactId>liquibase-core</artifactId>
+      <version>${liquibase.version}</version>
       <scope>test</scope>
     </dependency>
   </dependencies>

@@ -6,43 +6,22 @@ import static org.awaitility.Awaitility.await;
 
 import io.github.ticketrail.client.RefusedException;
 import io.github.ticketrail.client.testing.TestServer;
-import java.nio.file.Path;
+import io.github.ticketrail.spring.AutoConfigureTestServer;
 import java.time.Duration;
 import java.util.List;
 import java.util.UUID;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.springframework.beans.factory.annotation.Autowired;
-import org.springframework.boot.jdbc.autoconfigure.JdbcConnectionDetails;
-import org.springframework.boot.sql.init.dependency.DependsOnDatabaseInitialization;
 import org.springframework.boot.test.context.SpringBootTest;
-import org.springframework.boot.test.context.TestConfiguration;
 import org.springframework.boot.test.web.server.LocalServerPort;
-import org.springframework.context.annotation.Bean;
-import org.springframework.test.context.DynamicPropertyRegistrar;
 import org.springframework.web.client.RestClient;
 
 /** The whole shop, with a real node and its relay. SPRING_DATASOURCE_URL names a PostgreSQL database for tests. */
 @SpringBootTest(webEnvironment = SpringBootTest.WebEnvironment.RANDOM_PORT)
+@AutoConfigureTestServer("shop.yaml")
 class ShopTest {
     private static final Duration PATIENCE = Duration.ofSeconds(60);
-
-    @TestConfiguration
-    static class Rail {
-        /** Flyway comes first, because it refuses a schema that has tables already. */
-        @Bean
-        @DependsOnDatabaseInitialization
-        TestServer rail(JdbcConnectionDetails database) {
-            TestServer rail = TestServer.start(database.getJdbcUrl(), database.getUsername(), database.getPassword());
-            rail.apply(Path.of("shop.yaml"));
-            return rail;
-        }
-
-        @Bean
-        DynamicPropertyRegistrar address(TestServer rail) {
-            return properties -> properties.add("ticketrail.addr", rail::address);
-        }
-    }
 
     private final String id = UUID.randomUUID().toString();
     private RestClient http;
