@@ -118,53 +118,79 @@ BEGIN
     CREATE OR REPLACE FUNCTION ticketrail_outbox_commit() RETURNS trigger LANGUAGE plpgsql
         SECURITY DEFINER SET search_path FROM CURRENT
         -- It finds its rows by their ctid. A scan would make unrelated SERIALIZABLE transactions fail.
-        SET enable_seqscan = off
+        SET enable_seqscan = off SET jit = off
     AS $function$
     DECLARE
-        -- The hash of this row's aggregate, and those of the transaction so far: each is 8 hex digits and a comma.
-        own text := lpad(to_hex(hashtext(NEW.aggregate)), 8, '0') || ',';
-        hashes text := nullif(current_setting('ticketrail.outbox_hashes', true), '');
+        -- The transaction's settings hold what its rows have noted so far: their number, and the hashes of their aggregates, each as 8 hex
+        -- digits and a comma. Their ids and ctids are in batches of 1,000.
+        noted int := coalesce(nullif(current_setting('ticketrail.outbox_rows', true), ''), '0');
+        hashes text := CASE WHEN noted > 0 THEN current_setting('ticketrail.outbox_hashes') ELSE '' END;
+        batch text := 'ticketrail.outbox_batch_' || noted / 1000;
+        -- The last of those ids, or 0 if they have gaps.
+        last_id bigint := CASE WHEN noted > 0 THEN current_setting('ticketrail.outbox_last_id') END;
         -- PostgreSQL has room for only a few thousand locks. With more aggregates than this, a transaction locks the whole outbox.
         most int := least(current_setting('max_locks_per_transaction')::int * current_setting('max_connections')::int / 4, 4096);
+        own text := lpad(to_hex(hashtext(NEW.aggregate)), 8, '0') || ',';
+        place tid := NEW.ctid;
         hash int;
-        -- The last id of this transaction, or 0 if its ids have gaps.
-        last_id bigint := nullif(current_setting('ticketrail.outbox_last_id', true), '');
+        places tid[];
+        old_ids bigint[];
+        new_ids bigint[];
+        changed int;
     BEGIN
         IF TG_OP = 'INSERT' THEN
-            IF own IS NULL AND hashes IS NULL THEN
-                RETURN NULL;
+            IF noted = 0 THEN
+                IF own IS NULL THEN
+                    RETURN NULL;
+                END IF;
+                -- The update calls this function once more, after all other deferred checks: those may wait for locks of their own.
+                SET CONSTRAINTS ticketrail_outbox_order DEFERRED;
+                UPDATE ticketrail_outbox SET event_id = event_id WHERE ctid = NEW.ctid AND id + 0 = NEW.id RETURNING ctid INTO place;
+                IF NOT FOUND THEN
+                    UPDATE ticketrail_outbox SET event_id = event_id WHERE id = NEW.id RETURNING ctid INTO place;
+                END IF;
+                IF NOT FOUND THEN
+                    RETURN NULL;
+                END IF;
             END IF;
-            PERFORM set_config('ticketrail.outbox_last_id',
-                CASE WHEN hashes IS NULL OR NEW.id = nullif(last_id, 0) + 1 THEN NEW.id::text ELSE '0' END, true);
-            IF hashes IS NULL OR (octet_length(hashes) <= 9 * most AND strpos(hashes, own) = 0) THEN
-                PERFORM set_config('ticketrail.outbox_hashes', concat(hashes, own), true);
+            IF octet_length(hashes) <= 9 * most AND strpos(hashes, own) = 0 THEN
+                hashes := set_config('ticketrail.outbox_hashes', hashes || own, true);
             END IF;
-            -- The update calls this function again, after all other deferred checks: those may wait for locks of their own.
-            SET CONSTRAINTS ticketrail_outbox_order DEFERRED;
-            UPDATE ticketrail_outbox SET event_id = event_id WHERE ctid = NEW.ctid AND id + 0 = NEW.id;
-            IF NOT FOUND THEN
-                UPDATE ticketrail_outbox SET event_id = event_id WHERE id = NEW.id;
-            END IF;
+            last_id := CASE WHEN noted = 0 OR NEW.id = nullif(last_id, 0) + 1 THEN NEW.id ELSE 0 END;
+            PERFORM set_config('ticketrail.outbox_rows', (noted + 1)::text, true),
+                set_config('ticketrail.outbox_last_id', last_id::text, true),
+                set_config(batch, CASE WHEN mod(noted, 1000) = 0 THEN '' ELSE current_setting(batch) || ';' END
+                    || NEW.id || ' ' || place, true);
             RETURN NULL;
         END IF;
+
+        IF noted = 0 THEN
+            RETURN NULL;
+        END IF;
+        PERFORM set_config('ticketrail.outbox_rows', '0', true);
         IF octet_length(hashes) > 9 * most THEN
             PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox_commit'));
-        ELSIF hashes IS NOT NULL THEN
+        ELSE
             PERFORM pg_advisory_xact_lock_shared(hashtext('ticketrail_outbox_commit'));
             FOR hash IN SELECT ('x' || unnest(string_to_array(rtrim(hashes, ','), ',')))::bit(32)::int ORDER BY 1 LOOP
                 PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'), hash);
             END LOOP;
         END IF;
-        IF hashes IS NOT NULL THEN
-            PERFORM set_config('ticketrail.outbox_hashes', '', true);
+        IF last_id = pg_sequence_last_value('ticketrail_outbox_id') THEN
+            RETURN NULL;
         END IF;
-        IF last_id IS DISTINCT FROM pg_sequence_last_value('ticketrail_outbox_id') THEN
-            PERFORM nextval('ticketrail_outbox_renumbered');
-            UPDATE ticketrail_outbox SET id = nextval('ticketrail_outbox_id') WHERE ctid = NEW.ctid AND id + 0 = NEW.id;
-            IF NOT FOUND THEN
-                UPDATE ticketrail_outbox SET id = nextval('ticketrail_outbox_id') WHERE id = NEW.id;
+        FOR number IN 0 .. (noted - 1) / 1000 LOOP
+            SELECT array_agg(split_part(entry, ' ', 1)::bigint), array_agg(split_part(entry, ' ', 2)::tid),
+                array_agg(nextval('ticketrail_outbox_id')), count(nextval('ticketrail_outbox_renumbered'))
+                INTO old_ids, places, new_ids, changed
+                FROM unnest(string_to_array(current_setting('ticketrail.outbox_batch_' || number), ';')) AS entry;
+            UPDATE ticketrail_outbox SET id = new_ids[array_position(old_ids, id)] WHERE ctid = ANY (places) AND id + 0 = ANY (old_ids);
+            GET DIAGNOSTICS changed = ROW_COUNT;
+            -- A row that the transaction has updated has another ctid.
+            IF changed < cardinality(old_ids) THEN
+                UPDATE ticketrail_outbox SET id = new_ids[array_position(old_ids, id)] WHERE id = ANY (old_ids);
             END IF;
-        END IF;
+        END LOOP;
         RETURN NULL;
     END
     $function$;

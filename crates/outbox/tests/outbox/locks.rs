@@ -112,6 +112,9 @@ async fn two_transactions_may_write_more_aggregates_than_postgres_has_locks() {
     run(&first, &all("1, 20000")).await;
     run(&second, &all("1000, 1, -1")).await;
     tokio::join!(run(&first, "COMMIT"), run(&second, "COMMIT"));
+    let disorder = "SELECT count(*) FROM (SELECT abs(aggregate::int - lag(aggregate::int) OVER (ORDER BY id)) AS step \
+                    FROM ticketrail_outbox) AS steps WHERE step > 1";
+    assert!(count(&look, disorder).await <= 1, "only where one transaction follows the other");
     let accounted = "SELECT pg_sequence_last_value('ticketrail_outbox_id') \
                      - pg_sequence_last_value('ticketrail_outbox_renumbered')";
     assert_eq!(
