@@ -1,8 +1,7 @@
-import { isDeepStrictEqual } from "node:util";
-
 import { ConfigError, textOf } from "./errors.js";
-import { hasLongDigits, keepsValue, parse, stringify } from "./json.js";
+import { parse, stringify } from "./json.js";
 import { refuseLazy } from "./lazy.js";
+import { check, checkJson } from "./validate.js";
 
 /** Turns values into bodies and back, in place of JSON. Give it to a client as `codec`. */
 export interface Codec {
@@ -47,9 +46,6 @@ export interface DecodeOptions<T> {
   /** Default: the client's codec, or `json`. A body that cannot be decoded is dead-lettered with the code `DECODE`. */
   decode?: Decode<T> | undefined;
 }
-
-/** @internal A schema has thrown its cause instead of judging the body, as when a refinement cannot reach a database. */
-export class SchemaFailure extends Error {}
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true });
@@ -121,45 +117,4 @@ export function decoderOf<T>(
     return decode as (body: Uint8Array, contentType: string) => T;
   }
   throw new ConfigError(`expected json, text, bytes, a schema or a function as decode, but got ${JSON.stringify(decode)}`);
-}
-
-/** The schema decides what a large integer is. It is offered the exact value first, and then the number with the same digits. */
-function checkJson<T>(schema: StandardSchema<T>, text: string): T | Promise<T> {
-  const value = parse(text);
-  const exact = hasLongDigits(text) ? parse(text, keepsValue) : value;
-  if (isDeepStrictEqual(exact, value)) return check(schema, value);
-  return (async () => check(schema, exact))().catch(() => check(schema, value));
-}
-
-function check<T>(schema: StandardSchema<T>, value: unknown): T | Promise<T> {
-  const fail = (cause: unknown): never => {
-    throw new SchemaFailure(textOf(cause), { cause });
-  };
-  let result;
-  try {
-    result = validate(schema, value);
-  } catch (cause) {
-    return fail(cause);
-  }
-  return result instanceof Promise ? result.then(valid, fail) : valid(result);
-}
-
-interface Zod<T> {
-  safeParseAsync(value: unknown): Promise<{ data: T; error?: { issues: readonly Issue[] } }>;
-}
-
-/** Zod's `validate` first calls an async refinement without awaiting it. If that rejected, it would end the process. */
-function validate<T>(schema: StandardSchema<T>, value: unknown): Validated<T> | Promise<Validated<T>> {
-  const standard = schema["~standard"];
-  if ((standard as { vendor?: unknown }).vendor !== "zod" || !("safeParseAsync" in schema)) return standard.validate(value);
-  return (schema as Zod<T>).safeParseAsync(value).then(({ data, error }) => (error ? { issues: error.issues } : { value: data }));
-}
-
-function valid<T>(result: Validated<T>): T {
-  if (!result.issues) return result.value;
-  const issues = result.issues.map(({ message, path = [] }) => {
-    const place = path.map((part) => String(typeof part === "object" ? part.key : part)).join(".");
-    return place === "" ? message : `${place}: ${message}`;
-  });
-  throw new Error(issues.join("; "));
 }

@@ -43,9 +43,24 @@ export class WithCommit {
   }
 }
 
+/** The same for each copy of this package. */
+const WITH_OUTPUT = Symbol.for("ticketrail.withOutput");
+
+/** An output that a hook puts in place of the handler's. Make it with {@link withOutput}. */
+export interface WithOutput {
+  /** The new output. */
+  readonly output: unknown;
+}
+
+/** @internal */
+export function isWithOutput(returned: unknown): returned is WithOutput {
+  return typeof returned === "object" && returned !== null && Object.hasOwn(returned, WITH_OUTPUT);
+}
+
 /** @internal Takes apart what a handler has returned. It may come from another copy of this package, even a minified one. */
 export function partsOf(returned: unknown): { output: unknown; commit: Commit | undefined } {
   if (returned instanceof WithCommit) return returned;
+  if (isWithOutput(returned)) return { output: returned.output, commit: undefined };
   const isInstance =
     typeof returned === "object" && returned !== null && Object.getPrototypeOf(Object.getPrototypeOf(returned) ?? {}) !== null;
   const isCopy = isInstance && "commit" in returned && Object.keys(returned).sort().join() === "commit,output";
@@ -65,8 +80,14 @@ function hasTexts(value: unknown, names: string[]): boolean {
   return names.every((name) => typeof (value as Record<string, unknown> | null | undefined)?.[name] === "string");
 }
 
-/** @internal Whether a value has a part of a commit, with a change in it. */
-export function hasChanges(value: unknown): boolean {
+/** @internal Whether a value is a commit with a change, or a copy of what `withCommit` makes of one. */
+export function isBareCommit(value: unknown): boolean {
+  if (typeof value !== "object" || value === null) return false;
+  return hasChanges(value) || (Object.hasOwn(value, "output") && hasChanges((value as Partial<WithCommit>).commit));
+}
+
+/** Whether a value has a part of a commit, with a change in it. */
+function hasChanges(value: unknown): boolean {
   if (typeof value !== "object" || value === null) return false;
   return Object.entries(PARTS).some(([part, [address]]) => {
     const entries: unknown = Object.getOwnPropertyDescriptor(value, part)?.value;
@@ -97,4 +118,9 @@ export function checkCommit(warn: Warn, commit: Commit): void {
 /** Return this from a handler to make changes in one atomic step with the ack. */
 export function withCommit(commit: Commit, output?: unknown): WithCommit {
   return new WithCommit(commit, output);
+}
+
+/** Return this from a hook to replace the handler's output. The handler's commit stays. */
+export function withOutput(output: unknown): WithOutput {
+  return Object.assign({ output }, { [WITH_OUTPUT]: true });
 }

@@ -1,6 +1,6 @@
 export type { Codec, Decode, DecodeOptions, Format, StandardSchema } from "./body.js";
 export { Client } from "./client.js";
-export { withCommit, type Commit, type Committed, type WithCommit } from "./commit.js";
+export { withCommit, withOutput, type Commit, type Committed, type WithCommit, type WithOutput } from "./commit.js";
 export { ClientError, ConfigError, RefusedError, UnavailableError, UnknownError } from "./errors.js";
 export type { Hook, Operation, Outgoing } from "./hook.js";
 export type { MessageRef, MessageResult, ResultOptions } from "./message.js";

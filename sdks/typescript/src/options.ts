@@ -1,12 +1,15 @@
 // The names of all options. JavaScript checks none, and TypeScript only those in a literal.
 //
-// An unknown name is a warning, and no error: a program may hand one object to several libraries, or to several calls.
+// Most unknown names are only a warning: a program may hand one object to several libraries, or to several calls. A name is
+// refused if it plainly asks for something that would change the result.
 
 import type { DecodeOptions } from "./body.js";
+import { ConfigError } from "./errors.js";
 import type { ResultOptions } from "./message.js";
 import type { OutboxOptions } from "./outbox.js";
 import type { NewMessage } from "./queue.js";
 import type { CancelOptions, LookOptions, SignalOptions, StartOptions } from "./saga.js";
+import type { ParticipantOptions } from "./saga/participant.js";
 import type { PostgresInboxOptions } from "./saga/postgres.js";
 import type { PauseOptions, ScheduleSettings } from "./schedule.js";
 import type { CallOptions, ClientOptions } from "./settings.js";
@@ -40,6 +43,7 @@ export const LOOK = namesOf<LookOptions>({ withOutputs: 0 });
 export const RESULT = namesOf<ResultOptions>({ timeoutMs: 0, signal: 0, format: 0 });
 export const DECODE = namesOf<DecodeOptions<unknown>>({ decode: 0 });
 export const WORKER = namesOf<WorkerOptions>({ signal: 0, concurrency: 0, leaseMs: 0, drainMs: 0, name: 0, onState: 0 });
+export const PARTICIPANT = namesOf<ParticipantOptions>({ timeoutMs: 0 });
 export const OUTBOX = namesOf<OutboxOptions>({ maxBodyBytes: 0 });
 export const INBOX = namesOf<PostgresInboxOptions>({ keepMarkersMs: 0, isolation: 0 });
 export const PAUSE = namesOf<PauseOptions>({ reason: 0, until: 0 });
@@ -53,7 +57,25 @@ export const SCHEDULE = namesOf<ScheduleSettings>({
   end: 0,
 });
 
-/** Warns of each option that `what` does not have. */
+/** For an unknown option that must not be ignored: what to write instead. */
+function adviceFor(name: string, values: Record<string, unknown>, known: (readonly string[])[]): string | undefined {
+  const letters = (of: string) => of.replace(/[-_]/g, "").toLowerCase();
+  const meant = known.flat().find((own) => letters(own) === letters(name));
+  if (meant !== undefined) return values[meant] === undefined && values[name] !== null ? `write ${meant}` : undefined;
+  if (!values[name]) return undefined;
+  const isOf = (...kinds: (readonly string[])[]) => kinds.some((kind) => known.includes(kind));
+  const [isHandler, asked] = [isOf(WORKER, DECODE, PARTICIPANT, INBOX), letters(name)];
+  if ((isHandler || isOf(CLIENT)) && ["isolation", "isolationlevel"].includes(asked)) {
+    return "set it with new PostgresInbox(pool, { isolation }), or in withOrm";
+  }
+  if (isHandler && ["readonly", "accessmode"].includes(asked))
+    return "begin a read-only transaction in withOrm, or in the handler";
+  if (asked !== "transaction") return undefined;
+  if (isHandler) return "use workInTransaction, stepInTransaction or undoInTransaction, or set it on a decorator";
+  return isOf(CALL) && isOf(MESSAGE, EVENT, START, SIGNAL, CANCEL) ? "use client.outbox(transaction)" : undefined;
+}
+
+/** Refuses, or warns of, each option that `what` does not have. */
 export function checkOptions(warn: Warn, what: string, given: object | undefined, ...known: (readonly string[])[]): void {
   if (given !== undefined && typeof given !== "object") {
     return warn(`expected an object as the options of ${what}, but got a ${typeof given}, which is ignored`);
@@ -61,6 +83,8 @@ export function checkOptions(warn: Warn, what: string, given: object | undefined
   const values = (given ?? {}) as Record<string, unknown>;
   for (const name of Object.keys(values)) {
     if (values[name] === undefined || known.some((names) => names.includes(name))) continue;
+    const advice = adviceFor(name, values, known);
+    if (advice !== undefined) throw new ConfigError(`expected an option of ${what}, but got ${name}; ${advice}`);
     warn(`${what} has no option ${name}, and ignores it; its options are ${known.flat().join(", ")}`);
   }
   if (values.availableAt && values.delayMs !== undefined && known.includes(MESSAGE)) {

@@ -102,6 +102,11 @@ test("an application whose handlers cannot run does not start", async () => {
   await assert.rejects(start([provider(Step("q"))]), /expected an inbox/);
   await assert.rejects(start([provider(Handle("q", { transaction: true }))], { inbox }), /PostgresInbox/);
   await assert.rejects(start([provider(Undo("q", { ask: "typo" }))], { inbox }), /the method typo/);
+  const strict = { isolation: "serializable" } as object;
+  await assert.rejects(start([provider(Step("q", strict))], { inbox }), /but got isolation/);
+  const errors: unknown[] = [];
+  await (await start([provider(Handle("q", strict))], { onError: (error) => errors.push(error) })).close();
+  assert.match(errors.join(), /but got isolation/);
 });
 
 test("it loads from CommonJS, and a worker that is refused ends the process", () => {

@@ -3,7 +3,16 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 
-import { MemoryInbox, Participant, withCommit, type Commit, type Hook, type Task } from "@ticketrail/client";
+import {
+  MemoryInbox,
+  Participant,
+  PostgresInbox,
+  withCommit,
+  withOutput,
+  type Commit,
+  type Hook,
+  type Task,
+} from "@ticketrail/client";
 import { runHandler, runStep, TestServer } from "@ticketrail/client/testing";
 
 import { RUNNERS } from "./application.js";
@@ -21,7 +30,7 @@ function logging(hooks: Hook[] = []) {
 test("each call warns once of an unknown option, and goes on", async () => {
   await server.apply("{ topics: { news: {} }, sagas: { order: { deadline: 1h, steps: [{ name: paid, signal: true }] } } }");
   const { client, warnings } = logging();
-  const odd = { dedupID: "o-1", absent: undefined } as object;
+  const odd = { jobId: "o-1", absent: undefined } as object;
   const stopped = { ...odd, signal: AbortSignal.abort() };
   const outbox = client.outbox({ query: () => Promise.resolve([{ state: "open" }]) });
   const calls = [
@@ -40,8 +49,43 @@ test("each call warns once of an unknown option, and goes on", async () => {
   for (const call of calls) {
     await call();
     await call();
-    assert.match(warnings.splice(0).join("\n"), /^ticketrail: .* has no option dedupID, and ignores it; .*$/, String(call));
+    assert.match(warnings.splice(0).join("\n"), /^ticketrail: .* has no option jobId, and ignores it; .*$/, String(call));
   }
+});
+
+test("an unknown option that would change the result is refused", async () => {
+  const { client, warnings } = logging();
+  const [queue, handler, signal] = [client.queue("strict"), () => undefined, AbortSignal.abort()];
+  const inbox = new PostgresInbox({ connect: () => assert.fail("it connected"), on: () => undefined });
+  const participant = () => new Participant(client, inbox);
+  const places: ((odd: object) => unknown)[] = [
+    (odd) => queue.work(handler, { ...odd, signal }),
+    (odd) => queue.workInTransaction(inbox, handler, { ...odd, signal }),
+    (odd) => new Participant(client, inbox, odd),
+    (odd) => participant().stepInTransaction("strict", handler, odd),
+    (odd) => participant().undoInTransaction("strict", handler, odd),
+    (odd) =>
+      participant()
+        .step("strict", handler)
+        .run({ ...odd, signal }),
+  ];
+  const refuses = (call: () => unknown, message: RegExp) =>
+    assert.rejects(async () => await call(), { name: "ConfigError", message });
+  for (const place of places) {
+    for (const odd of [
+      { isolation: "serializable" },
+      { isolationLevel: "serializable" },
+      { readOnly: true },
+      { transaction: true },
+    ]) {
+      await refuses(() => place(odd), new RegExp(`but got ${Object.keys(odd).join()}; `));
+    }
+  }
+  await refuses(() => queue.send(1, { dedupID: "o-1" } as object), /write dedupId/);
+  await refuses(() => queue.send(1, { transaction: {} } as object), /client.outbox/);
+  assert.deepEqual(warnings, []);
+  await queue.send(1, { dedup_id: "o-1", dedupId: "o-1", isolation: "serializable" } as object);
+  assert.deepEqual([warnings.length, (await queue.counts()).ready], [2, 1]);
 });
 
 test("NestJS's own options cause no warning", async () => {
@@ -70,12 +114,12 @@ test("a commit with changes outside its parts is refused", async () => {
 test("a commit that is returned as data fails", async () => {
   const commit: Commit = { enqueue: [{ queue: "next", body: 1 }] };
   const cancel: Commit = { cancel: [{ definition: "order", id: "1" }] };
-  for (const output of [commit, cancel, [commit], { ...withCommit(commit), output: 7 }, { ...commit, cooked: true }]) {
+  for (const output of [commit, cancel, { ...withCommit(commit), output: 7 }, { ...commit, cooked: true }]) {
     const { code, text = "" } = await runHandler(() => output, {});
     assert.deepEqual([code, /withCommit/.test(text)], ["OUTPUT", true]);
   }
   const data = { publish: [{ topic: "news" }], start: ["now"], cancel: true, commit: "4f2a" };
-  assert.deepEqual((await runHandler(() => data, {})).output, data);
+  for (const output of [data, { draft: commit }, [commit]]) assert.deepEqual((await runHandler(() => output, {})).output, output);
   assert.deepEqual((await runHandler(() => withCommit({}, commit), {})).output, commit);
 });
 
@@ -90,8 +134,10 @@ test("a hook's value never drops the commit, and replaces no output in silence",
     [(_, next) => Promise.all([next(), Promise.resolve(1)]), "own", 1, /^$/],
     [(_, next) => next().then(() => new Map().set(1, 2)), "own", 1, /cannot be an output/],
     [(_, next) => next().then(() => [0].push(1)), "own", 1, /does not replace/],
-    [(_, next) => next().then(() => "other"), "other", 1, /replaces the handler's output/],
-    [(_, next) => next().then(() => withCommit({}, "meant")), "meant", 0, /^$/],
+    [(_, next) => next().then(() => "other"), "other", 1, /replaces the handler's output.* withOutput/],
+    [(_, next) => next().then(() => withOutput(7)), 7, 1, /^$/],
+    [(_, next) => next().then(() => withCommit({}, "meant")), "meant", 0, /drops the handler's commit/],
+    [(_, next) => next().then(() => withCommit({ enqueue: [] }, "meant")), "meant", 0, /^$/],
   ];
   let handle: Hook["handle"];
   const { client, warnings } = logging([{ handle: (task, next) => handle?.(task, next) }]);

@@ -9,7 +9,7 @@ import pg from "pg";
 
 import { RUNNERS, type Declaration, type Runner } from "./application.js";
 import { startPostgres } from "./database.js";
-import { QUIET, until } from "./support.js";
+import { during, QUIET, until } from "./support.js";
 
 const [database, server] = await Promise.all([startPostgres(), TestServer.start()]);
 const pool = new pg.Pool({ connectionString: database.url });
@@ -19,6 +19,15 @@ after(() => Promise.all([server.stop(), pool.end(), strict.end(), second.end()])
 await installSchema(pool);
 await pool.query("CREATE TABLE effects (name text)");
 await pool.query("CREATE DATABASE second");
+await pool.query(`CREATE ROLE visitor; CREATE SCHEMA tenant AUTHORIZATION visitor;
+  SET LOCAL search_path TO tenant; ${PostgresInbox.schema};
+  SET LOCAL ROLE visitor;
+  CREATE TABLE pairs (n int UNIQUE INITIALLY DEFERRED);
+  CREATE TABLE seats (name text);
+  CREATE TABLE audit (name text, who text);
+  CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS
+    'BEGIN INSERT INTO audit VALUES (NEW.name, current_user); RETURN NULL; END';
+  CREATE CONSTRAINT TRIGGER audit AFTER INSERT ON seats INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION audit()`);
 const sender = server.client(QUIET);
 
 type Work = (db: pg.PoolClient, queue: string) => Promise<unknown>;
@@ -125,6 +134,29 @@ for (const [column, run] of RUNNERS) {
       });
     });
 
+    it("keeps a handler's path and role for its deferred triggers, and not for the inbox", async () => {
+      for (const role of ["NONE", "visitor"]) {
+        await expectOf(run, COMMITTED, async (db, queue) => {
+          await write(db, queue);
+          await db.query(`SET LOCAL search_path TO tenant, public; SET LOCAL ROLE ${role}`);
+          await db.query("INSERT INTO seats VALUES ($1)", [queue]);
+        });
+        const audited = "SELECT array_agg(who) FROM tenant.audit WHERE starts_with(name, $1)";
+        assert.deepEqual(await scalar(pool, audited, `t${serial}.`), Array(3).fill(role === "NONE" ? "test" : role));
+      }
+      assert.equal(await scalar(pool, "SELECT count(*) FROM tenant.ticketrail_inbox"), "0");
+    });
+
+    it("takes a broken deferred constraint for the handler's failure", async () => {
+      for (const path of ["public", "tenant"]) {
+        await expectOf(run, failed("23505"), async (db, queue) => {
+          await write(db, queue);
+          await db.query(`SET LOCAL search_path TO ${path}`);
+          await db.query("INSERT INTO tenant.pairs VALUES (1), (1)");
+        });
+      }
+    });
+
     it("refuses the outbox in a second database that has none", async () => {
       await expectOf(run, failed("ticketrail_outbox.*installSchema"), async (db, queue) => {
         await write(db, queue);
@@ -165,6 +197,21 @@ describe("a serialization failure", () => {
     assert.deepEqual([...runs.values()], [3, 3, 3]);
   });
 
+  it("does not come from the inbox itself", async () => {
+    const [queue, count] = [sender.queue("unrelated"), 8];
+    await queue.sendMany(Array.from({ length: count }, (_, body) => ({ body })));
+    let runs = 0;
+    const overlap = async () => {
+      runs++;
+      await until("all handlers", () => runs >= count);
+    };
+    await during(
+      (signal) => queue.workInTransaction(new PostgresInbox(strict), overlap, { signal, concurrency: count }),
+      () => until("all acks", async () => Object.values(await queue.counts()).every((left) => left === 0)),
+    );
+    assert.equal(runs, count);
+  });
+
   it("is a failure after twenty runs", async () => {
     let runs = 0;
     await expectOf(run, failed("40001"), (db) => (runs++, db.query("DO 'BEGIN RAISE serialization_failure; END'")));
@@ -174,4 +221,10 @@ describe("a serialization failure", () => {
 
 it("an unknown isolation level is refused", () => {
   assert.throws(() => new PostgresInbox(pool, { isolation: "snapshot" as Isolation }), /as isolation, but got snapshot/);
+});
+
+it("the inboxes of a pool share one listener", () => {
+  const own = new pg.Pool({ connectionString: database.url });
+  for (let n = 0; n < 12; n++) new PostgresInbox(own).withOrm((run) => run(undefined));
+  assert.equal(own.listenerCount("error"), 1);
 });

@@ -44,7 +44,6 @@ const decoded = async <T>(json: string, decode: Decode<T>) => {
 it("each value is read and written back as the table says", async () => {
   for (const [name, [sent, value, written = sent]] of Object.entries(ROWS)) {
     for (const decode of ["json", z.unknown()] as const) {
-      if (decode !== "json" && name === "large number of JavaScript") continue;
       assert.deepEqual(await decoded(sent, decode), value, name);
     }
     assert.equal((await runHandler(echo, value, { decode: "bytes" })).output?.toString(), [...Buffer.from(written)].join(), name);
@@ -134,6 +133,41 @@ it("a schema gets the exact value, or refuses the message", async () => {
     ["16.7983193277310924", decimal],
   ];
   for (const [json, schema] of refused) assert.equal(await decoded(json, schema), "DECODE", json);
+});
+
+it("each field of a schema gets its own form of a large integer", async () => {
+  const [id, ns] = ["1234567890123456800", 1767203233123 * 1e6];
+  const [big, meta] = [z.coerce.bigint(), z.record(z.string(), z.unknown())];
+  const rows: [string, Decode<unknown>, unknown][] = [
+    ["9007199254740993.0", big, 9007199254740993n],
+    ["[-9.007199254740993e15, 1e23]", z.array(big), [-9007199254740993n, 10n ** 23n]],
+    [`{"id": ${id}, "ns": ${ns}}`, z.object({ id: big, ns: z.number() }), { id: BigInt(id), ns }],
+    [`[${id}, ${id}, ${id}]`, z.tuple([big, z.number(), z.bigint()]), [BigInt(id), Number(id), BigInt(id)]],
+    [`{"meta": {"ns": ${ns}}}`, z.object({ meta }), { meta: { ns } }],
+    [`{"id": ${id}, "meta": {"ns": ${ns}}}`, z.object({ id: big, meta }).transform(Object.values), [BigInt(id), { ns }]],
+    [`[${id}, ${ns}]`, z.tuple([big.transform(String), z.number().transform((n) => n / 1e6)]), [id, ns / 1e6]],
+    ["[1.0000000000000000001, 0.99999999999999999999]", z.tuple([z.number(), z.number().max(1)]), [1, 1]],
+    ["9007199254740993.5", big, "DECODE"],
+    ["1.0000000000000000001", big, "DECODE"],
+    ["-0.99999999999999999999", z.int(), "DECODE"],
+    [id, z.number().transform(BigInt), "DECODE"],
+  ];
+  for (const [json, schema, expected] of rows) assert.deepEqual(await decoded(json, schema), expected, json);
+});
+
+it("a toJSON of BigInt applies only to the program's own bigints", async (t) => {
+  const toJSON = function (this: bigint) {
+    return this.toString();
+  };
+  Object.assign(BigInt.prototype, { toJSON });
+  t.after(() => Reflect.deleteProperty(BigInt.prototype, "toJSON"));
+  const [sent, id] = [Buffer.from('{"id": 9007199254740993}'), 9007199254740993n];
+  const { output } = await runHandler((body: { id: bigint }) => [body, { copy: body.id }, body.id + 2n, 7n], sent);
+  assert.deepEqual(output, [{ id }, { copy: id }, "9007199254740995", "7"]);
+  // This is parsed and sent outside any job.
+  const result = (await runHandler(echo, sent)).output;
+  assert.deepEqual((await runHandler(echo, result)).output, { id });
+  assert.deepEqual((await runHandler(echo, { id })).output, { id: "9007199254740993" });
 });
 
 it("a field that nobody reads fails nothing", async () => {

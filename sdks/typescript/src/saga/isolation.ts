@@ -6,13 +6,22 @@ export const ISOLATIONS: readonly Isolation[] = ["read committed", "repeatable r
 
 /** @internal The level that PostgreSQL uses for this name. It treats `read uncommitted` as `read committed`. */
 export function isolationOf(name: string): Isolation {
-  return ISOLATIONS.find((level) => level === name.toLowerCase().replace(/\s+/g, " ")) ?? "read committed";
+  return ISOLATIONS.find((level) => level.replace(" ", "") === name.toLowerCase().replace(/\s/g, "")) ?? "read committed";
 }
 
 /** @internal No level is weaker than any. */
 export function isStronger(level: Isolation | undefined, than: Isolation | undefined): boolean {
   const rank = (of: Isolation | undefined) => (of ? ISOLATIONS.indexOf(of) : -1);
   return rank(level) > rank(than);
+}
+
+/** @internal A nested transaction is a savepoint, which has the level of the inbox's transaction. */
+export function requireAtMost(level: Isolation | undefined, isolation: Isolation): void {
+  if (!isStronger(level, isolation)) return;
+  throw new Error(
+    `expected a plain BEGIN, or at most the isolation level ${isolation} that the inbox's transaction has, but got ${level}; ` +
+      "ask for it in the inbox's option isolation, or in withOrm",
+  );
 }
 
 /** @internal An ORM wants another level than the inbox has begun with. The handler has not run, so the inbox begins again. */

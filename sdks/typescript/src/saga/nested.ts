@@ -5,7 +5,7 @@ import { types } from "node:util";
 import { textOf } from "../errors.js";
 import { codeOf } from "../worker/causes.js";
 import { TaskError } from "../worker/task.js";
-import { isolationOf, isStronger, type Isolation } from "./isolation.js";
+import { isolationOf, requireAtMost, type Isolation } from "./isolation.js";
 import type { PostgresConnection } from "./postgres.js";
 
 const CONTROL = /^\s*(begin|start|commit|end|rollback|abort)\b(?:\s+(?:work|transaction))?\s*([^;]*?)\s*;?\s*$/i;
@@ -19,6 +19,8 @@ const IN_FAILED_TRANSACTION = "25P02";
 
 /** What has happened on a lent connection. */
 export interface Loan {
+  /** The level of the inbox's transaction. */
+  readonly isolation: Isolation;
   /** How many transactions are open on it. */
   depth: number;
   /** Whether the ORM is still beginning the handler's transaction. Until then, it may ask for any isolation level. */
@@ -49,19 +51,14 @@ export function wentOnError(cause: unknown): TaskError {
 }
 
 /** The statements that give a savepoint the modes of a transaction. It throws for those that a savepoint cannot have. */
-function setModes(modes: string, loan: Loan, isolation: Isolation): string[] {
+function setModes(modes: string, loan: Loan): string[] {
   const named = LEVEL.exec(modes)?.[1];
   const level = named === undefined ? undefined : isolationOf(named);
   if (modes.replace(LEVEL, "").replace(READ_ONLY, "").replace(USUAL_MODES, "") !== "") {
     throw new Error(`expected only an isolation level and READ ONLY in the transaction of the inbox, but got ${modes}`);
   }
   if (loan.isBeginning) loan.wanted = level ?? loan.wanted;
-  else if (isStronger(level, isolation)) {
-    throw new Error(
-      `expected a plain BEGIN, or at most the isolation level ${isolation} that the inbox's transaction has, but got ${level}; ` +
-        "ask for it in the inbox's option isolation, or in withOrm",
-    );
-  }
+  else requireAtMost(level, loan.isolation);
   if (!READ_ONLY.test(modes)) return [];
   loan.wasReadOnly = true;
   // This ends with the savepoint.
@@ -70,7 +67,7 @@ function setModes(modes: string, loan: Loan, isolation: Isolation): string[] {
 
 /** The connection for one handler, the function that ends its use, and what happens on it. `isolation` is its transaction's. */
 export function lend<Db extends PostgresConnection>(db: Db, isolation: Isolation = "read committed"): [Db, () => void, Loan] {
-  const loan: Loan = { depth: 0, isBeginning: false, wasReadOnly: false, wasRolledBack: false };
+  const loan: Loan = { isolation, depth: 0, isBeginning: false, wasReadOnly: false, wasRolledBack: false };
   let isOver = false;
   const translate = (sql: string): string => {
     if (sql.length >= 200) return sql;
@@ -79,12 +76,12 @@ export function lend<Db extends PostgresConnection>(db: Db, isolation: Isolation
       if (loan.depth === 0 && READ_ONLY.test(modes)) {
         throw new Error("expected a transaction in which the inbox can write its record, but got READ ONLY; use BEGIN READ ONLY");
       }
-      return setModes(modes, loan, isolation)[0] ?? "SELECT";
+      return setModes(modes, loan)[0] ?? "SELECT";
     }
     const [, given = "", rest = ""] = CONTROL.exec(sql) ?? [];
     const verb = given.toLowerCase();
     if (verb === "begin" || verb === "start") {
-      const statements = ["SAVEPOINT ticketrail_nested", ...setModes(rest, loan, isolation)];
+      const statements = ["SAVEPOINT ticketrail_nested", ...setModes(rest, loan)];
       loan.depth++;
       return statements.join("; ");
     }

@@ -6,6 +6,7 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 
 import { TaskError } from "../worker/task.js";
+import { adapt } from "./adapters.js";
 import { isStronger, OtherIsolation, type Isolation } from "./isolation.js";
 import { followsFailure, wentOnError, type Loan } from "./nested.js";
 import type { OrmTransaction, PostgresConnection, PostgresPool } from "./postgres.js";
@@ -51,10 +52,9 @@ export function ormSession<Tx>(
             "expected an ORM that begins its transaction on the inbox's connection, but it did not; give both one pool";
           throw TaskError.retry("ROLLED_BACK", text);
         }
-        requireSameDatabase(tx, connection);
         const wanted = isStronger(loan.wanted, least) ? loan.wanted : least;
         if (wanted !== isolation) throw new OtherIsolation(wanted);
-        ended = { result: await handle(tx) };
+        ended = { result: await handle(await adapt(tx, connection, loan.isolation)) };
       } catch (error) {
         ended = { error };
         throw error;
@@ -73,15 +73,6 @@ export function ormSession<Tx>(
     if (ended && loan.depth === 0 && !loan.wasRolledBack) return ended.result;
     throw TaskError.retry("ROLLED_BACK", "expected the ORM to run the handler and commit its transaction, but it did not");
   };
-}
-
-/** Knex takes any connection that it is handed, so its statements would go to the wrong database. */
-function requireSameDatabase(tx: unknown, connection: PostgresConnection): void {
-  if (typeof tx !== "function") return;
-  const meant = (tx as { client?: { config?: { connection?: { database?: unknown } } } }).client?.config?.connection?.database;
-  const { database } = connection as { database?: unknown };
-  if (typeof meant !== "string" || typeof database !== "string" || meant === "" || meant === database) return;
-  throw TaskError.retry("ROLLED_BACK", `expected Knex on the inbox's database ${database}, but it is set up for ${meant}`);
 }
 
 /** Outside an offer, the pool works as before. */

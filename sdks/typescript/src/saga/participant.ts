@@ -1,7 +1,7 @@
 import { decoderOf, type DecodeOptions } from "../body.js";
 import { Client } from "../client.js";
 import { ConfigError } from "../errors.js";
-import { DECODE, WORKER } from "../options.js";
+import { DECODE, PARTICIPANT, WORKER } from "../options.js";
 import { inRange, TIMER_MAX_MS } from "../time.js";
 import type { Decoder, Job, Result } from "../worker/job.js";
 import { runWorker } from "../worker/run.js";
@@ -47,7 +47,7 @@ export class Participant<Db = never> {
 
   /** A participant without steps. It can have up to 16 queues. */
   constructor(client: Client, inbox: MemoryInbox | PostgresInbox<Db>, options: ParticipantOptions = {}) {
-    Client.coreOf(client).check("a participant", options, ["timeoutMs"]);
+    Client.coreOf(client).check("a participant", options, PARTICIPANT);
     this.#client = client;
     this.#inbox = inbox;
     this.#timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS) ?? 60_000;

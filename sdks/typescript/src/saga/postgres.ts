@@ -17,6 +17,8 @@ const RUNS_MAX = 20;
 /** The longest pause between two runs. */
 const RERUN_DELAY_MAX_MS = 250;
 
+const watchedPools = new WeakSet<object>();
+
 /** What the inbox uses of a `PoolClient` of the package `pg`. */
 export interface PostgresConnection {
   /** Runs a statement. */
@@ -81,7 +83,8 @@ export class PostgresInbox<Db = PostgresConnection> {
     this.#isolation = this.#expectedIsolation = isolation;
     this.#keepMarkersMs = inRange("keepMarkersMs", options.keepMarkersMs, 1, 36_500 * DAY_MS) ?? 30 * DAY_MS;
     // Without a listener, a restart of the database ends the process. The pool replaces the connection by itself.
-    pool.on("error", () => undefined);
+    if (!watchedPools.has(pool)) pool.on("error", () => undefined);
+    watchedPools.add(pool);
   }
 
   /**

@@ -30,6 +30,18 @@ const OUTAGES = ["080", READ_ONLY, "530", "531", "533", "57P", "58", "XX"];
 const OPEN_GUARD = `DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR
   SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')`;
 const CLOSE_GUARD = "CLOSE ticketrail_guard";
+// A handler may set another path or role, which would send the inbox's record to another table, or forbid it.
+const SAVE_SETTINGS = `SELECT set_config('ticketrail.search_path', current_setting('search_path'), true),
+  set_config('ticketrail.role', current_setting('role'), true)`;
+// Its deferred triggers run first, while its own settings still hold.
+const RESTORE_SETTINGS = `DO $$ BEGIN
+  IF (current_setting('search_path'), current_setting('role'))
+    <> (current_setting('ticketrail.search_path'), current_setting('ticketrail.role')) THEN
+    SET CONSTRAINTS ALL IMMEDIATE;
+    PERFORM set_config('role', current_setting('ticketrail.role'), true),
+      set_config('search_path', current_setting('ticketrail.search_path'), true);
+  END IF;
+END $$`;
 /** The database's encoding lacks a character. */
 const LACKING = new Set(["22P05", "22021"]);
 
@@ -39,8 +51,11 @@ const LOCK = `INSERT INTO ticketrail_inbox AS inbox (key, state) VALUES ($1, 'ne
   RETURNING state, repeated, epoch::text, result, extract(epoch FROM undoing_since)::text AS since,
     extract(epoch FROM changed_at)::text AS changed, extract(epoch FROM clock_timestamp())::text AS now,
     current_setting('transaction_isolation') AS isolation`;
-const WRITE = `UPDATE ticketrail_inbox SET state = $2, repeated = $3, epoch = $4, result = $5, undoing_since = to_timestamp($6),
-  changed_at = to_timestamp($7) WHERE key = $1`;
+// An UPDATE would search for the key. Under SERIALIZABLE, its predicate locks make unrelated messages conflict.
+const WRITE = `INSERT INTO ticketrail_inbox (key, state, repeated, epoch, result, undoing_since, changed_at)
+  VALUES ($1, $2, $3, $4, $5, to_timestamp($6), to_timestamp($7))
+  ON CONFLICT (key) DO UPDATE SET state = excluded.state, repeated = excluded.repeated, epoch = excluded.epoch,
+    result = excluded.result, undoing_since = excluded.undoing_since, changed_at = excluded.changed_at`;
 
 interface Row {
   state: string;
@@ -107,9 +122,7 @@ export class Transaction<Db> implements Store {
       );
       const done = await work(transaction);
       await transaction.query("COMMIT").catch((cause: unknown) => {
-        // A deferred constraint is checked only now, and it is the handler that has broken it.
-        const state = sqlStateOf(cause);
-        throw state === undefined || isOutage(cause) ? cause : TaskError.retry(state, textOf(cause), { cause });
+        throw deferredFailure(cause) ?? cause;
       });
       return done;
     } catch (error) {
@@ -123,9 +136,9 @@ export class Transaction<Db> implements Store {
     }
   }
 
-  /** Runs a handler, and makes sure that it leaves the transaction open. */
+  /** Runs a handler, and makes sure that it leaves the transaction open, with the inbox's path and role. */
   async guarded<T>(handle: (db: Db) => Promise<T>): Promise<T> {
-    await this.query(OPEN_GUARD).catch((error: unknown) => Promise.reject(asTaskError(error)));
+    await this.query(`${OPEN_GUARD}; ${SAVE_SETTINGS}`).catch((error: unknown) => Promise.reject(asTaskError(error)));
     const [db, takeBack, loan] = lend(this.db, this.#isolation);
     const lent = { connection: db, loan, isolation: this.#begin.isolation };
     let done;
@@ -136,8 +149,9 @@ export class Transaction<Db> implements Store {
     } finally {
       takeBack();
     }
-    await this.query(CLOSE_GUARD).catch((error: unknown) => {
-      throw followsFailure(error) ? (conflictIn(loan.lastCause) ?? wentOnError(loan.lastCause)) : asTaskError(error);
+    await this.query(`${CLOSE_GUARD}; ${RESTORE_SETTINGS}`).catch((error: unknown) => {
+      if (followsFailure(error)) throw conflictIn(loan.lastCause) ?? wentOnError(loan.lastCause);
+      throw codeOf(error) === NO_SUCH_CURSOR ? asTaskError(error) : (deferredFailure(error) ?? asTaskError(error));
     });
     return done;
   }
@@ -230,6 +244,12 @@ function sqlStateOf(error: unknown): string | undefined {
 function isOutage(error: unknown): boolean {
   const state = sqlStateOf(error) ?? "";
   return OUTAGES.some((outage) => state.startsWith(outage));
+}
+
+/** A deferred constraint is checked after the handler, but it is the handler that has broken it. */
+function deferredFailure(cause: unknown): TaskError | undefined {
+  const state = sqlStateOf(cause);
+  return state === undefined || isOutage(cause) ? undefined : TaskError.retry(state, textOf(cause), { cause });
 }
 
 /** The serialization failure in an error's chain, as the failure after which the transaction runs again. */

@@ -56,7 +56,7 @@ export class Core {
     return aroundSend(this.hooks, { operation, destination, count, via: "direct" }, call, onLateError);
   }
 
-  /** Warns once of each option that `what` does not have. */
+  /** Refuses, or warns once of, each option that `what` does not have. */
   check(what: string, options: object | undefined, ...known: (readonly string[])[]): void {
     checkOptions(this.warnOnce, what, options, ...known);
   }

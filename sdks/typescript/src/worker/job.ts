@@ -4,14 +4,15 @@ import { inspect, types } from "node:util";
 
 import { toBinary } from "@bufbuild/protobuf";
 
-import { encodeOutput, SchemaFailure, type Codec } from "../body.js";
-import { checkCommit, hasChanges, partsOf, type Commit } from "../commit.js";
+import { encodeOutput, type Codec } from "../body.js";
+import { checkCommit, isBareCommit, isWithOutput, partsOf, type Commit } from "../commit.js";
 import { textOf } from "../errors.js";
 import { aroundHandler, aroundSend, type Hook } from "../hook.js";
-import { LossyValueError } from "../json.js";
+import { LossyValueError, rememberingIntegers } from "../json.js";
 import { isQueryBuilder } from "../lazy.js";
 import { addCommitHeaders, commitRequest, countOf } from "../requests.js";
 import { now, timers } from "../time.js";
+import { SchemaFailure } from "../validate.js";
 import { CommitRequestSchema } from "../wire.js";
 import { textWithCauses, verdictIn } from "./causes.js";
 import { logLine, originOf } from "./origin.js";
@@ -169,10 +170,14 @@ export class Job {
 
   /** A hook has returned a value after its handler's success. It cannot see that result, so this is often by accident. */
   async #replaced(result: Result, returned: unknown): Promise<Result> {
-    if (partsOf(returned).commit || types.isNativeError(returned)) return this.#resultOf(returned);
+    const [hook, { commit }] = [`a hook on ${this.task.queue}`, partsOf(returned)];
+    if (commit && result.commit && Object.keys(commit).length === 0) {
+      this.host.warnOnce(`${hook} drops the handler's commit; return withOutput(output) to replace only the output`);
+    }
+    if (commit || types.isNativeError(returned)) return this.#resultOf(returned);
+    if (isWithOutput(returned)) return { output: (await this.#resultOf(returned)).output, commit: result.commit };
     // This is what `Promise.all([next(), …])` gives.
     if (Array.isArray(returned) && returned.includes(undefined)) return result;
-    const hook = `a hook on ${this.task.queue}`;
     try {
       encodeOutput(returned, this.host.codec);
     } catch {
@@ -185,9 +190,7 @@ export class Job {
         this.host.warnOnce(`${hook} returns a ${typeof returned}, which does not replace the handler's output; return nothing`);
         return result;
       }
-      this.host.warnOnce(
-        `${hook} replaces the handler's output; return nothing to keep it, or withCommit({}, output) to mean it`,
-      );
+      this.host.warnOnce(`${hook} replaces the handler's output; return nothing to keep it, or withOutput(output) to mean it`);
     }
     return { output: (await this.#resultOf(returned)).output, commit: result.commit };
   }
@@ -205,7 +208,12 @@ export class Job {
   #encodeOutput(output: unknown, hasCommit: boolean): Uint8Array {
     if (isLazy(output))
       throw new Error("expected a handler that has done its work, but it returned a generator, stream or promise");
-    requireData(output, hasCommit, new Set());
+    requireData(output, new Set());
+    if (!hasCommit && isBareCommit(output)) {
+      throw new Error(
+        "expected data as the output, but it has the changes of a commit; return withCommit(commit, output), and do not copy that",
+      );
+    }
     try {
       return encodeOutput(output, this.host.codec);
     } catch (error) {
@@ -225,7 +233,11 @@ export class Job {
   }
 
   /** It never rejects. */
-  async run(work: Work): Promise<Verdict> {
+  run(work: Work): Promise<Verdict> {
+    return rememberingIntegers(() => this.#run(work));
+  }
+
+  async #run(work: Work): Promise<Verdict> {
     try {
       const { output, commit } = await aroundHandler(
         this.host.hooks,
@@ -276,7 +288,7 @@ function isLazy(value: unknown): boolean {
 }
 
 /** Refuses unfinished work and commits at any depth. An encoder would write them as data, or drop them. */
-function requireData(value: unknown, isBesideCommit: boolean, seen: Set<object>): void {
+function requireData(value: unknown, seen: Set<object>): void {
   if (typeof value !== "object" || value === null || ArrayBuffer.isView(value) || seen.has(value)) return;
   seen.add(value);
   const { then, toJSON } = value as Record<string, unknown>;
@@ -291,13 +303,8 @@ function requireData(value: unknown, isBesideCommit: boolean, seen: Set<object>)
   if (partsOf(value).commit) {
     throw new Error("expected data as the output, but it has a commit; return one withCommit(…), and put the output in it");
   }
-  if (!isBesideCommit && hasChanges(value)) {
-    throw new Error(
-      "expected data as the output, but it has the changes of a commit; return withCommit(commit, output), and do not copy that",
-    );
-  }
-  if (types.isMap(value) || types.isSet(value)) for (const entry of value) requireData(entry, isBesideCommit, seen);
+  if (types.isMap(value) || types.isSet(value)) for (const entry of value) requireData(entry, seen);
   // An object with `toJSON` chooses what it shows. The rest, such as the connection of an ORM's row, is no output.
   const shown: unknown = typeof toJSON === "function" ? toJSON.call(value, "") : value;
-  for (const part of shown === value ? Object.values(value) : [shown]) requireData(part, isBesideCommit, seen);
+  for (const part of shown === value ? Object.values(value) : [shown]) requireData(part, seen);
 }

@@ -49,17 +49,20 @@ it("TypeORM's synchronize drops nothing", (t) => {
   return survive(t, "typeorm", installingOnce(push));
 });
 
+async function drizzleKit(own: string, ...args: string[]): Promise<void> {
+  const options = { env: { ...process.env, DATABASE_URL: own } };
+  const { stdout, stderr } = await promisify(execFile)("node_modules/.bin/drizzle-kit", args, options);
+  assert.doesNotMatch(stdout + stderr, /DROP|error/i);
+}
+
 it("drizzle-kit push drops nothing", (t) => {
-  const push = async (own: string) => {
-    const options = { env: { ...process.env, DATABASE_URL: own } };
-    const { stdout, stderr } = await promisify(execFile)(
-      "node_modules/.bin/drizzle-kit",
-      ["push", "--force", "--verbose"],
-      options,
-    );
-    assert.doesNotMatch(stdout + stderr, /DROP|error/i);
-  };
+  const push = (own: string) => drizzleKit(own, "push", "--force", "--verbose");
   return survive(t, "drizzle", installingOnce(push));
+});
+
+it("drizzle-kit generate and migrate work after installSchema", (t) => {
+  const migrate = (own: string) => drizzleKit(own, "generate").then(() => drizzleKit(own, "migrate"));
+  return survive(t, "generated", installingOnce(migrate));
 });
 
 it("a migration of Knex installs the tables", (t) => {

@@ -17,6 +17,8 @@ import {
   type WorkOptions,
 } from "@ticketrail/client";
 import { TestServer } from "@ticketrail/client/testing";
+import createKnex, { type Knex } from "knex";
+import type { Kysely } from "kysely";
 import pg from "pg";
 
 import { url, withDrizzle, withKnex, withKysely, withPg, withPrisma, withTypeOrm, type Orm } from "./orms.js";
@@ -158,6 +160,32 @@ function suite<Tx extends Database>(name: string, open: (url?: string) => Orm<Tx
       );
       await orm.transaction((tx) => client.outbox(tx).queue(`${name}.strict`).send(1, { group: "g" }), "serializable");
       assert.equal(await rows(`${name}.strict`), 1);
+    });
+
+    it("refuses a nested transaction that needs a stronger level", async () => {
+      const { nest } = orm;
+      if (!nest) {
+        const nesting = (_: unknown, __: unknown, tx: Tx) => (tx as unknown as Kysely<unknown>).transaction();
+        return assert.match(failureOf(await handled(orm, `${name}.nested`, nesting)), /not supported/);
+      }
+      for (const [inbox, expected] of [
+        [orm.inbox, 1],
+        [orm.inboxIn("serializable"), 3],
+      ] as const) {
+        const [queue, refusals] = [`${name}.nested-${expected}`, [] as unknown[]];
+        const write = async (tx: Tx) => void (await orm.write(tx, queue));
+        const strictly = async (tx: Tx) =>
+          void (await nest(tx, write, "serializable").then(undefined, (error) => refusals.push(error)));
+        const result = await handled({ ...orm, inbox }, queue, async (_, __, tx) => {
+          await write(tx);
+          await strictly(tx);
+          await nest(tx, strictly);
+        });
+        assert.deepEqual([failureOf(result), await effects(queue), refusals.length], ["", expected, 3 - expected]);
+        for (const error of refusals) assert.match(String(error), /but got serializable/);
+      }
+      // The application's own transactions are as before.
+      await orm.transaction(async (tx) => void (await orm.run(tx, "SELECT 1")), "serializable");
     });
 
     it("keeps the ORM's transaction read-only", async () => {
@@ -347,6 +375,16 @@ it("a handler that rolls back Knex's transaction is not marked as done", async (
   t.after(() => orm.close());
   const result = await handled(orm, "knex.own", async (_, __, tx) => void (await tx.rollback()));
   assert.equal(result?.state === "deadLettered" && result.code, "ROLLED_BACK");
+});
+
+it("a handler has Knex's searchPath, and the inbox has its own", async (t) => {
+  await pool.query(`CREATE SCHEMA "Tenant"; CREATE TABLE "Tenant".effects (name text)`);
+  const [orm, knex] = [withKnex(), createKnex({ client: "pg", connection: url, searchPath: ["Tenant"] })];
+  t.after(() => Promise.all([orm.close(), knex.destroy()]));
+  const inbox = new PostgresInbox(pool).withOrm<Knex.Transaction>((run, connection) => knex.transaction(run, { connection }));
+  const result = await handled({ ...orm, inbox }, "knex.path", async (_, __, tx) => void (await orm.write(tx, "knex.path")));
+  const written = [await count(`"Tenant".effects WHERE name`, "knex.path"), await effects("knex.path")];
+  assert.deepEqual([result?.state, ...written], ["acked", 1, 0]);
 });
 
 it("a send beside Drizzle's nested transactions has the fate of an insert", async (t) => {

@@ -22,6 +22,8 @@ export interface Orm<Tx extends Database> {
   /** The same inbox, whose ORM asks for a mode. */
   inboxIn(mode: Mode): PostgresInbox<Tx>;
   transaction(work: (tx: Tx) => Promise<void>, mode?: Mode): Promise<unknown>;
+  /** Begins a transaction in `tx`. Kysely cannot. */
+  nest?(tx: Tx, work: (inner: Tx) => Promise<void>, mode?: "serializable"): PromiseLike<unknown>;
   /** Adds a row to the table `effects`, in the ORM's own way. */
   write(tx: Tx, name: string): PromiseLike<unknown>;
   /** Runs a statement, as early as the ORM can. */
@@ -60,6 +62,11 @@ export function withPg(connectionString = url): Orm<pg.PoolClient> {
         db.release();
       }
     },
+    async nest(db, work, mode) {
+      await db.query(begin(mode));
+      await work(db);
+      await db.query("COMMIT");
+    },
     write: (db, name) => db.query("INSERT INTO effects (name) VALUES ($1)", [name]),
     run: (db, sql) => db.query(sql),
     close: () => pool.end(),
@@ -83,6 +90,7 @@ export async function withTypeOrm(connectionString = url): Promise<Orm<EntityMan
     inbox: new PostgresInbox(pool).withOrm<EntityManager>((run) => dataSource.transaction(run)),
     inboxIn: (mode) => new PostgresInbox(pool).withOrm<EntityManager>((run) => transaction(run, mode)),
     transaction,
+    nest: (manager, work, mode) => (mode ? manager.transaction("SERIALIZABLE", work) : manager.transaction(work)),
     write: (manager, name) => manager.save(effects, { name }),
     run: (manager, sql) => manager.query(sql),
     close: () => dataSource.destroy(),
@@ -100,6 +108,7 @@ export function withDrizzle(connectionString = url) {
     inbox: new PostgresInbox(pool).withOrm<Tx>((run) => db.transaction(run)),
     inboxIn: (mode) => new PostgresInbox(pool).withOrm<Tx>((run) => db.transaction(run, modes[mode])),
     transaction: (work, mode?: Mode) => db.transaction(work, mode && modes[mode]),
+    nest: (tx, work, mode?: Mode) => (tx as Pick<typeof db, "transaction">).transaction(work, mode && modes[mode]),
     write: (tx, name) => tx.insert(effects).values({ name }),
     run: (tx, sql) => tx.execute(sql).execute(),
     close: () => pool.end(),
@@ -140,6 +149,7 @@ export function withKnex(connectionString = url): Orm<Knex.Transaction> {
         knex.transaction(run, { connection, ...modes[mode] }),
       ),
     transaction: (work, mode) => knex.transaction(work, mode && modes[mode]),
+    nest: (tx, work, mode) => tx.transaction(work, mode && modes[mode]),
     write: (tx, name) => tx("effects").insert({ name }),
     run: (tx, sql) => tx.raw(sql).then(() => undefined),
     close: () => knex.destroy().finally(() => pool.end()),
@@ -161,6 +171,7 @@ export function withPrisma(connectionString = url, timeout = 60_000): Orm<Prisma
     inbox: new PostgresInbox(pool).withOrm<Prisma.TransactionClient>((run) => prisma.$transaction(run)),
     inboxIn: (mode) => new PostgresInbox(pool).withOrm<Prisma.TransactionClient>((run) => transaction(run, mode)),
     transaction,
+    nest: (tx, work, mode) => (tx as PrismaClient).$transaction(work, mode && { isolationLevel: "Serializable" }),
     write: (tx, name) => tx.effects.create({ data: { name } }),
     run: (tx, sql) => tx.$executeRawUnsafe(sql).then(() => undefined),
     close: () => prisma.$disconnect().finally(() => pool.end()),
