@@ -23,8 +23,11 @@ const (
 	lockSQL = `INSERT INTO ticketrail_inbox AS inbox (key, state) VALUES ($1, 'new')
 		ON CONFLICT (key) DO UPDATE SET epoch = inbox.epoch
 		RETURNING state, repeated, epoch, result, undoing_since, changed_at, clock_timestamp()`
-	writeSQL = `UPDATE ticketrail_inbox SET state = $2, repeated = $3, epoch = $4, result = $5, undoing_since = $6,
-		changed_at = $7 WHERE key = $1`
+	// The row exists. But an UPDATE would search for it, which makes unrelated SERIALIZABLE transactions conflict.
+	writeSQL = `INSERT INTO ticketrail_inbox (key, state, repeated, epoch, result, undoing_since, changed_at)
+		VALUES ($1, $2, $3, $4, $5, $6, $7)
+		ON CONFLICT (key) DO UPDATE SET (state, repeated, epoch, result, undoing_since, changed_at) =
+		(excluded.state, excluded.repeated, excluded.epoch, excluded.result, excluded.undoing_since, excluded.changed_at)`
 	// A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
 	settingsSQL = `SET LOCAL idle_in_transaction_session_timeout = %d;
 		SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'`
@@ -33,6 +36,13 @@ const (
 	openGuardSQL = `DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR
 		SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')`
 	closeGuardSQL = `CLOSE ticketrail_guard`
+	// A handler may set another search path or role. Its deferred checks run under those, and then the inbox gets its own back.
+	saveSettingsSQL = `SELECT set_config('ticketrail.search_path', current_setting('search_path'), true),
+		set_config('ticketrail.role', current_setting('role'), true)`
+	restoreSettingsSQL = `DO $$ BEGIN IF (current_setting('search_path'), current_setting('role')) <>
+		(current_setting('ticketrail.search_path'), current_setting('ticketrail.role')) THEN SET CONSTRAINTS ALL IMMEDIATE;
+		PERFORM set_config('role', current_setting('ticketrail.role'), true),
+		set_config('search_path', current_setting('ticketrail.search_path'), true); END IF; END $$`
 )
 
 // The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. It lacks 53200 and 53400, since
@@ -112,7 +122,7 @@ func (t *transaction) guarded(ctx context.Context, task *Task, handle func(conte
 	// A handler that ignores its deadline must not keep the record locked.
 	deadline, _ := ctx.Deadline()
 	defer time.AfterFunc(time.Until(deadline), func() { t.abort(context.DeadlineExceeded) }).Stop()
-	if err := t.exec(inboxSilence, openGuardSQL); err != nil {
+	if err := t.exec(inboxSilence, openGuardSQL+"; "+saveSettingsSQL); err != nil {
 		return err
 	}
 	err := handle(context.WithValue(ctx, inTransaction{}, true))
@@ -138,7 +148,22 @@ func (t *transaction) guarded(ctx context.Context, task *Task, handle func(conte
 		// The handler's error, if it has one, comes from the lost connection.
 		return closed
 	}
-	return cmp.Or(err, closed)
+	if failure := cmp.Or(err, closed); failure != nil {
+		return failure
+	}
+	return t.restoreSettings()
+}
+
+// restoreSettings runs the handler's deferred checks if it has changed the settings, so an error that is no outage is the handler's.
+func (t *transaction) restoreSettings() (failure error) {
+	outage := t.within(inboxSilence, func() error {
+		err := t.session.exec(t.ctx, restoreSettingsSQL)
+		if state := sqlState(err); state != "" && !isOutage(state) {
+			failure, err = err, nil
+		}
+		return err
+	})
+	return cmp.Or(outage, failure)
 }
 
 func (t *transaction) wasOnlyBusy() (busy bool) {

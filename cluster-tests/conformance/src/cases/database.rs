@@ -7,7 +7,7 @@ use super::body;
 use crate::inbox::Inbox;
 use crate::judge::{signal, step};
 use crate::stage::{Stage, with};
-use crate::wait::same;
+use crate::wait::{same, until};
 
 fn define(stage: &Stage<'_>) -> anyhow::Result<()> {
     stage.judge.queues(&["reserve"])?;
@@ -24,7 +24,9 @@ pub(super) fn bad_order(stage: &Stage<'_>) -> anyhow::Result<()> {
         ("commits", "COMMIT", (2, 0)),
         ("rolls-back", "ROLLBACK", (3, 0)),
         ("too-many-locks", "DO 'BEGIN RAISE out_of_memory; END'", (4, 0)),
-        ("outage", "SELECT pg_terminate_backend(pg_backend_pid())", (4, 1)),
+        ("tenant", "SELECT set_config('search_path', 'tenant', true), set_config('role', 'pg_monitor', true)", (4, 0)),
+        ("deferred-as-tenant", "DO 'BEGIN INSERT INTO line VALUES (7); SET LOCAL search_path = tenant; END'", (5, 0)),
+        ("outage", "SELECT pg_terminate_backend(pg_backend_pid())", (5, 1)),
     ] {
         judge.start(("order", id), &body(id, [json!({"sql": sql}), json!({})]))?;
         judge.step_is(("order", id), "reserve", SagaStepState::Done)?;
@@ -79,13 +81,24 @@ pub(super) fn isolation(stage: &Stage<'_>) -> anyhow::Result<()> {
     }
     let participate = json!({"do": "participate", "steps": ["reserve"], "undos": ["release"], "in_transaction": true});
     let _participant = stage.worker(with(participate, json!({"postgres": postgres})))?;
-    let _marked = stage.worker(json!({"do": "work", "queue": "deposits", "postgres": postgres}))?;
+    let marked = stage.worker(json!({"do": "work", "queue": "deposits", "postgres": postgres}))?;
     judge.acked_cleanly("reserve", ORDERS)?;
     ids.iter().try_for_each(|id| judge.cancel(("order", id)))?;
     for queue in ["reserve", "release", "deposits"] {
         judge.acked_cleanly(queue, ORDERS)?;
         same(&format!("holds in {queue}"), judge.stats(queue)?.held, 0)?;
     }
+    // Handlers that share no row have no conflict through the inbox either.
+    inbox.execute("DROP TRIGGER deposit ON effects; ALTER TABLE effects ALTER level SET DEFAULT ''")?;
+    let gate = stage.gate("gate");
+    ids.iter().try_for_each(|id| {
+        judge.send("deposits", body("apart", [json!({"gate": gate.0, "output": {"of": id}})])).map(drop)
+    })?;
+    until("all handlers to run", || same("handlers", marked.events("began", "apart").len(), ids.len()))?;
+    gate.open()?;
+    judge.acked_cleanly("deposits", 2 * ORDERS)?;
+    marked.stop()?;
+    same("runs of handlers that share no row", marked.events("began", "apart").len(), ids.len())?;
     let counts = ["SELECT balance FROM account", "SELECT count(*) FROM effects WHERE level = 'serializable'"];
     let counts = [inbox.count(counts[0])?, inbox.count(counts[1])?].map(i64::unsigned_abs);
     same("the balance, and the effects at the database's level", counts, [3 * ORDERS; 2])

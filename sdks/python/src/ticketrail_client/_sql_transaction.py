@@ -33,13 +33,23 @@ _LOCK = f"""INSERT INTO ticketrail_inbox AS inbox (key, state) VALUES (%s, 'new'
     ON CONFLICT (key) DO UPDATE SET epoch = inbox.epoch
     RETURNING state, repeated, epoch, result,
     {_MICROS("undoing_since")}, {_MICROS("changed_at")}, {_MICROS("clock_timestamp()")}"""
-_WRITE = f"""UPDATE ticketrail_inbox
-    SET state = %s, repeated = %s, epoch = %s, result = %s, undoing_since = {_TIME}, changed_at = {_TIME} WHERE key = %s"""
+# The row exists. But an UPDATE would search for it, which makes unrelated SERIALIZABLE transactions conflict.
+_WRITE = f"""INSERT INTO ticketrail_inbox (state, repeated, epoch, result, undoing_since, changed_at, key)
+    VALUES (%s, %s, %s, %s, {_TIME}, {_TIME}, %s)
+    ON CONFLICT (key) DO UPDATE SET (state, repeated, epoch, result, undoing_since, changed_at) =
+    (excluded.state, excluded.repeated, excluded.epoch, excluded.result, excluded.undoing_since, excluded.changed_at)"""
 # This makes a handler's own COMMIT fail and roll back: PostgreSQL runs the query of such a cursor when it commits, and this one
 # fails. The cursor ends with its transaction, so closing it also shows that the transaction is still the same.
 _OPEN_GUARD = """DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR
     SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')"""
 _CLOSE_GUARD = "CLOSE ticketrail_guard"
+# A handler may set another search path or role. Its deferred checks run under those, and then the inbox gets its own back.
+_SAVE_SETTINGS = """SELECT set_config('ticketrail.search_path', current_setting('search_path'), true),
+    set_config('ticketrail.role', current_setting('role'), true)"""
+_RESTORE_SETTINGS = """DO $$ BEGIN IF (current_setting('search_path'), current_setting('role')) <>
+    (current_setting('ticketrail.search_path'), current_setting('ticketrail.role')) THEN SET CONSTRAINTS ALL IMMEDIATE;
+    PERFORM set_config('role', current_setting('ticketrail.role'), true),
+    set_config('search_path', current_setting('ticketrail.search_path'), true); END IF; END $$"""
 # The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. It lacks 53200 and 53400, since one
 # statement can use up the locks, the memory or the temporary files, and would do so at each attempt.
 _OUTAGES = ("080", "25006", "530", "531", "533", "57P", "58", "XX")
@@ -166,6 +176,7 @@ class Transaction(abc.ABC):
 
     async def _guard(self, handler: Callable[[], Awaitable[Result]]) -> Result:
         await self.run(_OPEN_GUARD)
+        await self.run(_SAVE_SETTINGS)
         with self._as_handler():
             result = await handler()
         if self._closed_by_handler:
@@ -176,6 +187,7 @@ class Transaction(abc.ABC):
         self.require_nothing_discarded()
         with self._as_handler():
             await resolved(self.flush())
+            await self.execute(_RESTORE_SETTINGS, None)
         return result
 
     @contextlib.contextmanager

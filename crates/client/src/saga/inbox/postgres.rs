@@ -47,6 +47,13 @@ const RERUN_DELAY_MS: u64 = 250;
 const OPEN_GUARD: &str = "DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR \
                           SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')";
 const CLOSE_GUARD: &str = "CLOSE ticketrail_guard";
+/// A handler may set another search path or role. Its deferred checks run under those, and then the inbox gets its own back.
+const SAVE_SETTINGS: &str = "SELECT set_config('ticketrail.search_path', current_setting('search_path'), true), \
+    set_config('ticketrail.role', current_setting('role'), true)";
+const RESTORE_SETTINGS: &str = "DO $$ BEGIN IF (current_setting('search_path'), current_setting('role')) <> \
+    (current_setting('ticketrail.search_path'), current_setting('ticketrail.role')) THEN SET CONSTRAINTS ALL IMMEDIATE; \
+    PERFORM set_config('role', current_setting('ticketrail.role'), true), \
+    set_config('search_path', current_setting('ticketrail.search_path'), true); END IF; END $$";
 
 tokio::task_local! {
     /// Set while a handler runs in the inbox's transaction.
@@ -302,7 +309,7 @@ impl Transaction {
 
     /// Runs a handler, and makes sure that it leaves the transaction open.
     async fn guarded(&self, handling: impl Future<Output = Result<Output, TaskError>>) -> Result<Output, TaskError> {
-        self.run(OPEN_GUARD).await.map_err(contract::inbox_failed)?;
+        self.run(&[OPEN_GUARD, SAVE_SETTINGS].join("; ")).await.map_err(contract::inbox_failed)?;
         let output = match IN_TRANSACTION.scope((), handling).await {
             Err(TaskError::Retry { code, text, .. })
                 if is_outage(&code) || (code == "DATABASE" && self.is_closed()) =>
@@ -312,14 +319,19 @@ impl Transaction {
             }
             handled => handled?,
         };
-        match self.within(SILENCE, self.batch_execute(CLOSE_GUARD)).await.map_err(contract::inbox_failed)? {
-            Ok(()) => Ok(output),
-            Err(error) if error.code() == Some(&SqlState::INVALID_CURSOR_NAME) => Err(TaskError::retry(
+        let close = [CLOSE_GUARD, RESTORE_SETTINGS].join("; ");
+        let Err(error) = self.within(SILENCE, self.batch_execute(&close)).await.map_err(contract::inbox_failed)? else {
+            return Ok(output);
+        };
+        Err(match error.code() {
+            Some(&SqlState::INVALID_CURSOR_NAME) => TaskError::retry(
                 "ROLLED_BACK",
                 "expected a handler that leaves its transaction open, but it has ended it; use a savepoint",
-            )),
-            Err(error) => Err(contract::inbox_failed(self.failed(error))),
-        }
+            ),
+            // One of the handler's deferred checks.
+            Some(code) if *code != SqlState::IN_FAILED_SQL_TRANSACTION && !is_outage(code.code()) => error.into(),
+            Some(_) | None => contract::inbox_failed(self.failed(error)),
+        })
     }
 
     /// The key as it is stored: with escapes, if the encoding of the database lacks one of its characters.
@@ -376,8 +388,11 @@ impl Transaction {
 const LOCK: &str = "INSERT INTO ticketrail_inbox AS inbox (key, state) VALUES ($1, 'new') \
                     ON CONFLICT (key) DO UPDATE SET epoch = inbox.epoch \
                     RETURNING state, repeated, epoch, result, undoing_since, changed_at, clock_timestamp()";
-const WRITE: &str = "UPDATE ticketrail_inbox SET state = $2, repeated = $3, epoch = $4, result = $5, undoing_since = $6, \
-                     changed_at = $7 WHERE key = $1";
+/// The row exists. But an UPDATE would search for it, which makes unrelated SERIALIZABLE transactions conflict.
+const WRITE: &str = "INSERT INTO ticketrail_inbox (key, state, repeated, epoch, result, undoing_since, changed_at) \
+    VALUES ($1, $2, $3, $4, $5, $6, $7) \
+    ON CONFLICT (key) DO UPDATE SET (state, repeated, epoch, result, undoing_since, changed_at) = \
+    (excluded.state, excluded.repeated, excluded.epoch, excluded.result, excluded.undoing_since, excluded.changed_at)";
 
 impl Inbox for Transaction {
     async fn change<T, F>(&self, key: &str, change: F) -> Result<T, InboxError>

@@ -21,7 +21,7 @@ import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
 /** The inbox's statements, in one transaction. They are those of the other SDKs. */
-record InboxTable(Connection connection, Duration lockWait) {
+record InboxTable(Connection connection, Duration lockWait, AtomicBoolean hasOtherSettings) {
     /** How long the database may take for a statement that waits for no lock. A firewall can forget a connection. */
     static final Duration SILENCE = Duration.ofSeconds(15);
     /** The rows of processed markers and those of sagas, as the index {@code ticketrail_inbox_age} names them. */
@@ -35,9 +35,12 @@ record InboxTable(Connection connection, Duration lockWait) {
             INSERT INTO ticketrail_inbox AS inbox (key, state) VALUES (?, 'new')
             ON CONFLICT (key) DO UPDATE SET epoch = inbox.epoch
             RETURNING state, repeated, epoch, result, undoing_since, changed_at, clock_timestamp()""";
+    /** The row exists. But an UPDATE would search for it, which makes unrelated SERIALIZABLE transactions conflict. */
     private static final String WRITE = """
-            UPDATE ticketrail_inbox SET state = ?, repeated = ?, epoch = ?, result = ?, undoing_since = ?, changed_at = ?
-            WHERE key = ?""";
+            INSERT INTO ticketrail_inbox (state, repeated, epoch, result, undoing_since, changed_at, key)
+            VALUES (?, ?, ?, ?, ?, ?, ?)
+            ON CONFLICT (key) DO UPDATE SET (state, repeated, epoch, result, undoing_since, changed_at) =
+            (excluded.state, excluded.repeated, excluded.epoch, excluded.result, excluded.undoing_since, excluded.changed_at)""";
     private static final String FORGET = """
             WITH deleted AS (DELETE FROM ticketrail_inbox WHERE NOT starts_with(key, '|') AND changed_at < now() - make_interval(secs => ?)
             AND (state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days') RETURNING key)
@@ -57,6 +60,18 @@ record InboxTable(Connection connection, Duration lockWait) {
             DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR
             SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')""";
     private static final String CLOSE_GUARD = "CLOSE ticketrail_guard";
+    /** A handler may set another search path or role. The inbox writes under its own, and JPA flushes later under the handler's. */
+    private static final String SAVE_SETTINGS = """
+            SELECT set_config('ticketrail.search_path', current_setting('search_path'), true),
+            set_config('ticketrail.role', current_setting('role'), true)""";
+    private static final String HAS_OTHER_SETTINGS = """
+            SELECT (current_setting('search_path'), current_setting('role')) <>
+            (current_setting('ticketrail.search_path'), current_setting('ticketrail.role'))""";
+    private static final String SWAP_SETTINGS = """
+            SELECT set_config('ticketrail.search_path', a, true), set_config('ticketrail.role', b, true),
+            set_config('search_path', c, true), set_config('role', d, true)
+            FROM (SELECT current_setting('search_path'), current_setting('role'),
+            current_setting('ticketrail.search_path'), current_setting('ticketrail.role') OFFSET 0) AS before (a, b, c, d)""";
     private static final String READ_ONLY = "25006";
     /**
      * The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. It lacks 53200 and 53400, since one
@@ -111,7 +126,7 @@ record InboxTable(Connection connection, Duration lockWait) {
     }
 
     private static InboxTable begin(Connection connection, String level, Duration idle) throws SQLException {
-        InboxTable db = new InboxTable(connection, idle.plus(SILENCE));
+        InboxTable db = new InboxTable(connection, idle.plus(SILENCE), new AtomicBoolean());
         // A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
         db.execute(SILENCE, level + "SET LOCAL idle_in_transaction_session_timeout = " + millis(idle) + "; "
                 + "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'");
@@ -137,10 +152,12 @@ record InboxTable(Connection connection, Duration lockWait) {
 
     StepRecord.Changed change(String key, StepRecord.Change change) {
         try {
+            swapSettings();
             String stored = storable(key);
             StepRecord.Changed locked = within(connection, lockWait, () -> lock(stored));
             StepRecord record = change.apply(locked.record(), locked.now());
             within(connection, SILENCE, () -> write(stored, record));
+            swapSettings();
             return new StepRecord.Changed(record, locked.now());
         } catch (SQLException error) {
             throw failed(error);
@@ -150,7 +167,7 @@ record InboxTable(Connection connection, Duration lockWait) {
     /** Runs a handler, and makes sure that it leaves the transaction open. */
     @Nullable Object guarded(Task task, Callable<@Nullable Object> handler) throws Exception {
         task.hideEarlierProgress();
-        guard(OPEN_GUARD);
+        guard(OPEN_GUARD + "; " + SAVE_SETTINGS);
         Object result;
         try {
             result = DirectCalls.inInbox(handler);
@@ -166,6 +183,12 @@ record InboxTable(Connection connection, Duration lockWait) {
             throw TaskException.retry("ROLLED_BACK", CLOSED);
         }
         guard(CLOSE_GUARD);
+        try (Statement statement = connection.createStatement();
+                ResultSet differ = within(connection, SILENCE, () -> statement.executeQuery(HAS_OTHER_SETTINGS))) {
+            hasOtherSettings.set(differ.next() && differ.getBoolean(1));
+        } catch (SQLException error) {
+            throw failed(error);
+        }
         return result;
     }
 
@@ -185,6 +208,12 @@ record InboxTable(Connection connection, Duration lockWait) {
             return readOnly.next() && readOnly.getString(1).equals("off");
         } catch (SQLException aborted) {
             return false;
+        }
+    }
+
+    private void swapSettings() throws SQLException {
+        if (hasOtherSettings.get()) {
+            execute(SILENCE, SWAP_SETTINGS);
         }
     }
 
