@@ -73,6 +73,14 @@ pub(super) fn undo_after_step(stage: &Stage<'_>) -> anyhow::Result<()> {
     judge.start(("order", "o-2"), &body("doubtful", declined("permanent")))?;
     judge.step_fails(("order", "o-2"), "pay", "CALL_OPEN")?;
 
+    // An undo's commit may be as large as the server allows.
+    judge.queues(&["next"])?;
+    let part = json!({"queue": "next", "message": {"body": {}, "pad": 600_000}});
+    judge.start(("order", "o-3"), &json!({"key": "o-3", "undo_attempts": [{"commit": {"enqueue": [part, part]}}]}))?;
+    judge.step_is(("order", "o-3"), "pay", State::Done)?;
+    judge.cancel(("order", "o-3"))?;
+    judge.until_stats("next", "the undo's messages", |stats| stats.enqueued == 2)?;
+
     // Only an operator has finished work run again.
     same("runs of the step with the large output", driver.events("began", "large").len(), 1)?;
     judge.retry(("order", "large"), "pay")?;

@@ -19,7 +19,9 @@ use crate::worker::OUTPUT;
 use crate::{Output, TaskError, retry};
 
 /// The maximum size of an output and the changes that go with it, in bytes, as the inbox keeps them.
-const RESULT: usize = 1 << 20;
+pub(super) const RESULT: usize = 1 << 20;
+/// The same for an undo: as much as a request to the server.
+const UNDO_RESULT: usize = 16 << 20;
 /// The shortest time until an undo in doubt is tried again.
 const LEAST: Duration = Duration::from_millis(100);
 
@@ -55,7 +57,7 @@ pub(super) async fn step(
             return Err(error);
         }
     };
-    let result = encode(output)?;
+    let result = encode(output, RESULT)?;
     match inbox.change(&key, move |record, now| inbox::succeed(record, result, now)).await.map_err(inbox_failed)? {
         Some(result) => decode(&result),
         None => {
@@ -122,7 +124,7 @@ pub(super) async fn end_undo(inbox: &impl Inbox, call: &Call, output: Output) ->
 
 /// Stores the result of an undo under its own key, unless an earlier attempt has. Returns the one that is stored.
 async fn first_result(inbox: &impl Inbox, call: &Call, output: Output) -> Result<Output, TaskError> {
-    let result = encode(output)?;
+    let result = encode(output, UNDO_RESULT)?;
     let stored = inbox.change(&call.idempotency_key, move |record, now| inbox::succeed(record, result, now)).await;
     decode(&stored.map_err(inbox_failed)?.unwrap_or_default())
 }
@@ -156,7 +158,7 @@ pub(super) fn inbox_failed(error: InboxError) -> TaskError {
 
 /// An output, and the changes that go with it, as the inbox keeps them: so a repeat tells the saga the same as the first
 /// call. They are a commit with an ack in its first place.
-pub(super) fn encode(output: Output) -> Result<Bytes, TaskError> {
+pub(super) fn encode(output: Output, limit: usize) -> Result<Bytes, TaskError> {
     let Output { bytes, commit } = output;
     let len = bytes.len();
     // After an effect there is no permanent failure: the step must be undone.
@@ -165,10 +167,10 @@ pub(super) fn encode(output: Output) -> Result<Bytes, TaskError> {
     let ack = v1::Settlement { lease_token: Bytes::new(), verdict: Some(Verdict::Ack(v1::Ack { output: bytes })) };
     commit.settle.insert(0, ack);
     let result = Bytes::from(commit.encode_to_vec());
-    if len > OUTPUT || result.len() > RESULT {
+    if len > OUTPUT || result.len() > limit {
         let all = result.len();
         let text = format!(
-            "expected an output of at most {OUTPUT} bytes, and {RESULT} with its commit, but they have {len} and {all}"
+            "expected an output of at most {OUTPUT} bytes, and {limit} with its commit, but they have {len} and {all}"
         );
         return Err(TaskError::after_work(if len > OUTPUT { "OUTPUT" } else { "COMMIT" }, text));
     }

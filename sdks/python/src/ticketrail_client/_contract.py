@@ -26,6 +26,8 @@ T = TypeVar("T")
 
 NOTHING: Result = (b"", None)
 _RESULT_BYTES = 1 << 20
+# As much as a request to the server.
+_UNDO_RESULT_BYTES = 16 << 20
 
 
 async def step(store: Store, timeout: float, call: Call, handler: Callable[[], Awaitable[Result]]) -> Result:
@@ -98,7 +100,8 @@ async def end_undo(store: Store, call: Call, result: Result) -> Result:
 
 async def _first_result(store: Store, call: Call, result: Result) -> Result:
     """Stores the result of an undo under its own key, unless an earlier attempt has. Returns the one that is stored."""
-    return decode((await store(call.idempotency_key, partial(_inbox.succeed, encode(result)))).result)
+    encoded = encode(result, limit=_UNDO_RESULT_BYTES)
+    return decode((await store(call.idempotency_key, partial(_inbox.succeed, encoded))).result)
 
 
 async def limited(call: Call, until: float, handler: Callable[[], Awaitable[T]]) -> T:
@@ -112,15 +115,15 @@ async def limited(call: Call, until: float, handler: Callable[[], Awaitable[T]])
         call._job.set_deadline(None)
 
 
-def encode(result: Result, *, in_saga: bool = True) -> bytes:
+def encode(result: Result, *, in_saga: bool = True, limit: int = _RESULT_BYTES) -> bytes:
     """A result as the inbox keeps it: a commit with the ack in its first place."""
     output, commit = result
     stored = _pb.CommitRequest(settle=[_pb.Settlement(ack=_pb.Ack(output=output))])
     if commit is not None:
         stored.MergeFrom(commit)
     encoded = stored.SerializeToString(deterministic=True)
-    if len(output) > OUTPUT_BYTES or len(encoded) > _RESULT_BYTES:
-        limits = f"at most {OUTPUT_BYTES} bytes, and {_RESULT_BYTES} with its commit"
+    if len(output) > OUTPUT_BYTES or len(encoded) > limit:
+        limits = f"at most {OUTPUT_BYTES} bytes, and {limit} with its commit"
         code = "OUTPUT" if len(output) > OUTPUT_BYTES else "COMMIT"
         raise after_work(code, f"expected an output of {limits}, but they have {len(output)} and {len(encoded)}", in_saga=in_saga)
     return encoded

@@ -47,7 +47,8 @@ _CLOSE_GUARD = "CLOSE ticketrail_guard"
 _SAVE_SETTINGS = """SELECT set_config('ticketrail.search_path', current_setting('search_path'), true),
     set_config('ticketrail.role', current_setting('role'), true)"""
 _RESTORE_SETTINGS = """DO $$ BEGIN IF (current_setting('search_path'), current_setting('role')) <>
-    (current_setting('ticketrail.search_path'), current_setting('ticketrail.role')) THEN SET CONSTRAINTS ALL IMMEDIATE;
+    (nullif(current_setting('ticketrail.search_path'), ''), nullif(current_setting('ticketrail.role'), ''))
+    THEN SET CONSTRAINTS ALL IMMEDIATE;
     PERFORM set_config('role', current_setting('ticketrail.role'), true),
     set_config('search_path', current_setting('ticketrail.search_path'), true); END IF; END $$"""
 # The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. It lacks 53200 and 53400, since one

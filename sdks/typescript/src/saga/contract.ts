@@ -15,6 +15,8 @@ import type { Store, Transition } from "./record.js";
 
 /** The most that an inbox keeps of an output and its commit. */
 const RESULT_MAX = 1 << 20;
+/** The same for an undo: as much as a request to the server. */
+const UNDO_RESULT_MAX = 16 << 20;
 /** The shortest time until an undo in doubt is tried again. */
 const LEAST_MS = 100;
 /** Made once, because a stack trace for each step is costly. */
@@ -117,7 +119,8 @@ export class Contract {
 
   /** Stores the undo's result unless an earlier attempt has, and then that there is nothing more to undo. Gives the stored one. */
   async endUndo(store: Store, result = NOTHING): Promise<Result> {
-    const first = await store.change(keyOf(this.saga, "undo", this.#origin), record.succeed(encodeResult(result)));
+    const encoded = encodeResult(result, true, UNDO_RESULT_MAX);
+    const first = await store.change(keyOf(this.saga, "undo", this.#origin), record.succeed(encoded));
     await store.change(this.#key, record.endUndo);
     return decodeResult(first ?? new Uint8Array());
   }
@@ -137,12 +140,12 @@ export class Contract {
 }
 
 /** A result as the inbox keeps it: a commit whose first settlement is the ack. So a repeat tells the saga the same. */
-export function encodeResult({ output, commit }: Result, isInSaga = true): Uint8Array {
+export function encodeResult({ output, commit }: Result, isInSaga = true, limit = RESULT_MAX): Uint8Array {
   const request = commit ? fromBinary(CommitRequestSchema, commit) : create(CommitRequestSchema);
   request.settle.unshift(create(SettlementSchema, { verdict: { case: "ack", value: { output } } }));
   const result = toBinary(CommitRequestSchema, request);
-  if (output.length <= OUTPUT_MAX && result.length <= RESULT_MAX) return result;
-  const expected = `expected an output of at most ${OUTPUT_MAX} bytes, and ${RESULT_MAX} with its commit`;
+  if (output.length <= OUTPUT_MAX && result.length <= limit) return result;
+  const expected = `expected an output of at most ${OUTPUT_MAX} bytes, and ${limit} with its commit`;
   const code = output.length > OUTPUT_MAX ? "OUTPUT" : "COMMIT";
   throw afterWork(code, `${expected}, but they have ${output.length} and ${result.length}`, isInSaga);
 }

@@ -36,7 +36,7 @@ const SAVE_SETTINGS = `SELECT set_config('ticketrail.search_path', current_setti
 // Its deferred triggers run first, while its own settings still hold.
 const RESTORE_SETTINGS = `DO $$ BEGIN
   IF (current_setting('search_path'), current_setting('role'))
-    <> (current_setting('ticketrail.search_path'), current_setting('ticketrail.role')) THEN
+    <> (nullif(current_setting('ticketrail.search_path'), ''), nullif(current_setting('ticketrail.role'), '')) THEN
     SET CONSTRAINTS ALL IMMEDIATE;
     PERFORM set_config('role', current_setting('ticketrail.role'), true),
       set_config('search_path', current_setting('ticketrail.search_path'), true);

@@ -51,7 +51,8 @@ const CLOSE_GUARD: &str = "CLOSE ticketrail_guard";
 const SAVE_SETTINGS: &str = "SELECT set_config('ticketrail.search_path', current_setting('search_path'), true), \
     set_config('ticketrail.role', current_setting('role'), true)";
 const RESTORE_SETTINGS: &str = "DO $$ BEGIN IF (current_setting('search_path'), current_setting('role')) <> \
-    (current_setting('ticketrail.search_path'), current_setting('ticketrail.role')) THEN SET CONSTRAINTS ALL IMMEDIATE; \
+    (nullif(current_setting('ticketrail.search_path'), ''), nullif(current_setting('ticketrail.role'), '')) \
+    THEN SET CONSTRAINTS ALL IMMEDIATE; \
     PERFORM set_config('role', current_setting('ticketrail.role'), true), \
     set_config('search_path', current_setting('ticketrail.search_path'), true); END IF; END $$";
 

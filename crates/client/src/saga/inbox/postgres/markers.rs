@@ -104,7 +104,7 @@ async fn once(
             return contract::decode(&result);
         }
     }
-    let result = contract::encode(db.guarded(handling).await?)?;
+    let result = contract::encode(db.guarded(handling).await?, contract::RESULT)?;
     for key in keys {
         let result = result.clone();
         db.change(key, move |record, now| inbox::succeed(record, result, now)).await.map_err(inbox_failed)?;

@@ -126,7 +126,7 @@ record Contract(Inbox inbox, Duration timeout, Map<String, AskHandler> asks) {
 
     /** Stores the result of an undo under its own key, unless an earlier attempt has. Returns the one that is stored. */
     private static Verdict firstResult(StepRecord.Store records, SagaDelivery saga, Verdict verdict) {
-        ByteString result = verdict.toResult(true);
+        ByteString result = verdict.toUndoResult();
         StepRecord stored = records.change(saga.idempotencyKey(), (before, now) -> before.succeed(result, now)).record();
         return Verdict.fromResult(Objects.requireNonNullElse(stored.result(), ByteString.EMPTY));
     }

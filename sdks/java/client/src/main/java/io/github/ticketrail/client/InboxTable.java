@@ -66,7 +66,7 @@ record InboxTable(Connection connection, Duration lockWait, AtomicBoolean hasOth
             set_config('ticketrail.role', current_setting('role'), true)""";
     private static final String HAS_OTHER_SETTINGS = """
             SELECT (current_setting('search_path'), current_setting('role')) <>
-            (current_setting('ticketrail.search_path'), current_setting('ticketrail.role'))""";
+            (nullif(current_setting('ticketrail.search_path'), ''), nullif(current_setting('ticketrail.role'), ''))""";
     private static final String SWAP_SETTINGS = """
             SELECT set_config('ticketrail.search_path', a, true), set_config('ticketrail.role', b, true),
             set_config('search_path', c, true), set_config('role', d, true)

@@ -21,6 +21,8 @@ record Verdict(Settlement settlement, @Nullable CommitRequest commit) {
     private static final int OUTPUT_BYTES = 64 << 10;
     /** The most that an inbox keeps of an output with its commit. */
     private static final int RESULT_BYTES = 1 << 20;
+    /** The same for an undo: as much as a request to the server. */
+    private static final int UNDO_RESULT_BYTES = 16 << 20;
     private static final Duration LONGEST_DELAY = Duration.ofDays(366);
 
     private static Verdict ack(ByteString output, @Nullable CommitRequest commit) {
@@ -112,9 +114,17 @@ record Verdict(Settlement settlement, @Nullable CommitRequest commit) {
 
     /** This ack as the inboxes of all languages keep it, so that a repeat tells the saga the same as the first call. */
     ByteString toResult(boolean inSaga) {
+        return toResult(inSaga, RESULT_BYTES);
+    }
+
+    ByteString toUndoResult() {
+        return toResult(true, UNDO_RESULT_BYTES);
+    }
+
+    private ByteString toResult(boolean inSaga, int limit) {
         ByteString result = asCommit().toByteString();
-        if (result.size() > RESULT_BYTES) {
-            String text = "expected at most " + RESULT_BYTES + " bytes of output and commit, but they have " + result.size();
+        if (result.size() > limit) {
+            String text = "expected at most " + limit + " bytes of output and commit, but they have " + result.size();
             // The output is within its own limit, so the commit is to blame.
             throw afterWork("COMMIT", text, inSaga);
         }
