@@ -39,8 +39,10 @@ const (
 	// A handler may set another search path or role. Its deferred checks run under those, and then the inbox gets its own back.
 	saveSettingsSQL = `SELECT set_config('ticketrail.search_path', current_setting('search_path'), true),
 		set_config('ticketrail.role', current_setting('role'), true)`
+	// RESET ALL empties the saved settings, and then there is nothing to restore.
 	restoreSettingsSQL = `DO $$ BEGIN IF (current_setting('search_path'), current_setting('role')) <>
-		(current_setting('ticketrail.search_path'), current_setting('ticketrail.role')) THEN SET CONSTRAINTS ALL IMMEDIATE;
+		(nullif(current_setting('ticketrail.search_path'), ''), nullif(current_setting('ticketrail.role'), ''))
+		THEN SET CONSTRAINTS ALL IMMEDIATE;
 		PERFORM set_config('role', current_setting('ticketrail.role'), true),
 		set_config('search_path', current_setting('ticketrail.search_path'), true); END IF; END $$`
 )

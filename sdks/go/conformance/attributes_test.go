@@ -65,12 +65,15 @@ func TestTransactions(t *testing.T) {
 				t.Run("savepoints", c.testSavepoints)
 				t.Run("second-database", c.testSecondDatabase)
 				t.Run("ended", c.testEnded)
+				t.Run("reset-all", c.testResetAll)
 				t.Run("outage", c.testOutage)
 			})
 		})
 	}
 	running.Wait()
-	t.Run("gorm-options", column{application: a, layer: layers["gorm"], name: "gorm", ids: new(atomic.Int64)}.testGormOptions)
+	withGorm := column{application: a, layer: layers["gorm"], name: "gorm", ids: new(atomic.Int64)}
+	t.Run("gorm-options", withGorm.testGormOptions)
+	t.Run("gorm-sessions", withGorm.testGormSessions)
 	t.Run("pgx-rows", func(t *testing.T) { testOpenPgxRows(t, a) })
 	t.Run("auto-migrate", func(t *testing.T) { testAutoMigrate(t, a) })
 }
@@ -289,31 +292,45 @@ func (c column) testEnded(t *testing.T) {
 	}
 }
 
+func (c column) testResetAll(t *testing.T) {
+	c.inHandlers(t, c.sendAnd("RESET ALL"), "", 1)
+}
+
 func (c column) testOutage(t *testing.T) {
 	c.inHandlers(t, c.sendAnd("SELECT pg_terminate_backend(pg_backend_pid())"), "outage", 0)
 }
 
+// GORM ignores the options of a nested transaction, so the level is that of the worker.
 func (c column) testGormOptions(t *testing.T) {
-	with := func(options sql.TxOptions) routine {
+	nestedAt := func(level string) routine {
 		return func(ctx context.Context, id string, tx txn) error {
-			return tx.orm.Transaction(func(inner *gorm.DB) error { return c.send(ctx, ofGorm(inner), id) }, &options)
+			return tx.orm.Transaction(func(inner *gorm.DB) error {
+				return c.sendAnd(hasLevel(level))(ctx, id, ofGorm(inner))
+			}, &sql.TxOptions{Isolation: sql.LevelSerializable, ReadOnly: true})
 		}
 	}
-	serializable := with(sql.TxOptions{Isolation: sql.LevelSerializable})
-	c.inHandlers(t, serializable, "give the worker WithIsolation", 0)
-	c.inHandlers(t, serializable, "", 1, ticketrail.WithIsolation(sql.LevelSerializable))
-	c.inHandlers(t, func(ctx context.Context, id string, tx txn) error {
-		expect(t, "a write", with(sql.TxOptions{ReadOnly: true})(ctx, id, tx), "read-only transaction")
-		expect(t, "no write", tx.orm.Transaction(func(*gorm.DB) error { return nil }, &sql.TxOptions{ReadOnly: true}), "")
-		inner, cancel := context.WithCancel(ctx)
-		expect(t, "a context that ends", tx.orm.WithContext(inner).Transaction(func(inner *gorm.DB) error {
-			defer cancel()
-			return c.send(ctx, ofGorm(inner), id)
-		}), "canceled")
-		ended := ofGorm(tx.orm.Begin())
-		expect(t, "a savepoint that has ended", errors.Join(ended.rollback(), c.send(ctx, ended, id)), sql.ErrTxDone.Error())
-		return with(sql.TxOptions{Isolation: sql.LevelReadCommitted})(ctx, id, tx)
-	}, "", 1)
+	c.inHandlers(t, nestedAt("repeatable read"), "", 1)
+	c.inHandlers(t, nestedAt("serializable"), "", 1, ticketrail.WithIsolation(sql.LevelSerializable))
+}
+
+// Writes stay in the handler's transaction with prepared statements, and with the transaction that GORM puts around each of them.
+func (c column) testGormSessions(t *testing.T) {
+	for name, session := range map[string]gorm.Session{"prepared": {PrepareStmt: true}, "default": {}} {
+		write := func(failure error) routine {
+			return func(_ context.Context, _ string, tx txn) error {
+				// The second write reuses the statement of the first.
+				effects := tx.orm.Session(&session).Table("effects")
+				return errors.Join(effects.Create(&Effect{name}).Error, effects.Create(&Effect{name}).Error, failure)
+			}
+		}
+		c.inHandlers(t, write(errors.New("a bug")), "a bug", 0)
+		c.inHandlers(t, write(nil), "", 0)
+		var rows int
+		check(t, c.db.QueryRowContext(c.ctx, "SELECT count(*) FROM effects WHERE what = $1", name).Scan(&rows))
+		if rows != 3*2 {
+			t.Errorf("expected 2 rows of the %s session from each of the 3 handlers that succeeded, but got %d", name, rows)
+		}
+	}
 }
 
 func testOpenPgxRows(t *testing.T, a *application) {

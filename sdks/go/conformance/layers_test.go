@@ -67,11 +67,9 @@ func openLayers(t *testing.T, url string) map[string]layer {
 				return ofSQL(tx), nil
 			}),
 		"gorm": sqlLayer(db, func(ctx context.Context, tx *sql.Tx) txn {
-			session := orm.Session(&gorm.Session{Context: ctx, SkipDefaultTransaction: true})
-			session.Statement.ConnPool = ticketrail.Gorm[gorm.ConnPool](tx)
-			joined := ofGorm(session)
-			joined.commit, joined.rollback = tx.Commit, tx.Rollback
-			return joined
+			session := orm.WithContext(ctx)
+			session.Statement.ConnPool = tx
+			return ofGorm(session)
 		}, func(ctx context.Context, options sql.TxOptions) (txn, error) {
 			tx := orm.WithContext(ctx).Begin(&options)
 			return ofGorm(tx), tx.Error
