@@ -12,8 +12,12 @@ import (
 	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
 )
 
-// The most that an inbox keeps of an output and its commit.
-const maxResultBytes = 1 << 20
+const (
+	// The most that an inbox keeps of the output and the commit of a step or a marked handler.
+	maxResultBytes = 1 << 20
+	// The same for an undo, which may return as much as the server takes in one request.
+	maxUndoResultBytes = 16 << 20
+)
 
 // A contract takes one call through the inbox. It keeps a late worker from charging after the undo:
 //
@@ -166,7 +170,7 @@ func (c *contract) endUndo(inbox Inbox, done outcome) (outcome, error) {
 
 // firstResult stores the outcome of an undo under its own key, unless an earlier attempt has. It returns the one that is stored.
 func (c *contract) firstResult(inbox Inbox, done outcome) (outcome, error) {
-	result, err := encodeResult(done)
+	result, err := encodeUpTo(maxUndoResultBytes, done)
 	if err != nil {
 		return outcome{}, afterWork("COMMIT", err, true)
 	}
@@ -180,9 +184,12 @@ func (c *contract) firstResult(inbox Inbox, done outcome) (outcome, error) {
 	return decodeResult(result)
 }
 
-// encodeResult returns an outcome as the inbox keeps it, so that a repeat tells the saga the same as the first call: a commit
+// encodeResult encodes the outcome of a step or a marked handler.
+func encodeResult(done outcome) ([]byte, error) { return encodeUpTo(maxResultBytes, done) }
+
+// encodeUpTo returns an outcome as the inbox keeps it, so that a repeat tells the saga the same as the first call: a commit
 // with the ack in its first place.
-func encodeResult(done outcome) ([]byte, error) {
+func encodeUpTo(limit int, done outcome) ([]byte, error) {
 	commit := done.commit
 	if commit == nil {
 		commit = &wire.CommitRequest{}
@@ -192,9 +199,9 @@ func encodeResult(done outcome) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(result) > maxResultBytes {
+	if len(result) > limit {
 		// The output is within its own limit by now, so the commit is too large.
-		return nil, fmt.Errorf("expected an output and a commit of at most %d bytes, but they have %d", maxResultBytes, len(result))
+		return nil, fmt.Errorf("expected an output and a commit of at most %d bytes, but they have %d", limit, len(result))
 	}
 	return result, nil
 }

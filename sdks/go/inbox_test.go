@@ -46,6 +46,17 @@ func TestAnUndoWhoseRecordMayHaveBeenPrunedIsInDoubt(t *testing.T) {
 	same(t, "a younger one", []any{needed, err}, []any{false, nil})
 }
 
+func TestTheResultOfAnUndoIsStoredUpTo16MiB(t *testing.T) {
+	store := func(size int) error {
+		inbox := NewMemoryInbox()
+		commit := &wire.CommitRequest{Namespace: "shop", Enqueue: []*wire.Enqueue{{Message: &wire.NewMessage{Body: make([]byte, size)}}}}
+		_, err := contractOf(inbox, time.Now()).firstResult(inbox, outcome{commit: commit})
+		return err
+	}
+	same(t, "a result within the limit", store(16<<20-100), nil)
+	same(t, "one above it", describe(store(16<<20)).code, "COMMIT")
+}
+
 func TestOnlyWhatARowHasSentItselfNamesThatRow(t *testing.T) {
 	for message, want := range map[*wire.Message]string{
 		{Queue: "orders"}: "u-1",

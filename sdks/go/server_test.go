@@ -217,6 +217,37 @@ func TestSignalsAndCancelsInACommit(t *testing.T) {
 	}
 }
 
+func TestAnUndoMayCommitMoreThanAStep(t *testing.T) {
+	ctx, server, client := start(t, `
+queues: { mail: {} }
+sagas:
+  order:
+    deadline: 5m
+    steps:
+      - { name: hold, queue: hold, undo: void }
+      - { name: pay, queue: pay, retry: { max_attempts: 1 } }`)
+	large := func(context.Context, any, *ticketrail.Call) (ticketrail.Result, error) {
+		part := ticketrail.Enqueue{Queue: "mail", Message: ticketrail.Message{Body: make([]byte, 600_000)}}
+		return ticketrail.Result{Commit: ticketrail.Commit{Enqueue: []ticketrail.Enqueue{part, part}}}, nil
+	}
+	p := ticketrail.NewParticipant(client, ticketrail.NewMemoryInbox())
+	ticketrail.Step(p, "hold", func(context.Context, any, *ticketrail.Call) (any, error) { return nil, nil })
+	ticketrail.Step(p, "pay", large)
+	ticketrail.Undo(p, "void", large)
+	background(t, p.Run)
+	_, err := client.StartSaga(ctx, ticketrail.Start{Definition: "order", ID: "o-1"})
+	check(t, err)
+	if saga, err := client.WaitSaga(ctx, "order", "o-1"); saga.Phase != "compensated" || err != nil {
+		t.Errorf("expected a compensated saga, but got %s and %v", saga.Phase, err)
+	}
+	if shown := server.Rail("saga", "show", "order", "o-1"); !strings.Contains(shown, "at most 1048576 bytes") {
+		t.Errorf("expected the step to fail for the size of its commit, but got %s", shown)
+	}
+	if counts, err := client.QueueCounts(ctx, "mail"); counts != (ticketrail.Counts{Ready: 2}) || err != nil {
+		t.Errorf("expected the 2 messages of the undo, but got %+v and %v", counts, err)
+	}
+}
+
 func TestWrongWorkersEndAtOnce(t *testing.T) {
 	ctx, _, client := start(t, "queues: { orders: {} }")
 	handler := func(context.Context, any, *ticketrail.Task) (any, error) { return nil, nil }
