@@ -95,6 +95,9 @@ final class Jackson2Numbers extends BeanDeserializerModifier {
 
         private void requireExact(JsonParser json) throws IOException {
             String why = json.hasToken(JsonToken.VALUE_NUMBER_FLOAT) ? JsonRules.whyInexact(json.getText(), handledType()) : null;
+            if (why == null && JsonRules.isByte(handledType())) {
+                why = JsonRules.whyNoByte(json.getText());
+            }
             if (why != null) {
                 throw new JsonParseException(json, why);
             }

@@ -1,8 +1,12 @@
 package io.github.ticketrail.client;
 
+import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
+import com.fasterxml.jackson.annotation.JsonIncludeProperties;
+import com.fasterxml.jackson.annotation.JsonProperty.Access;
 import com.fasterxml.jackson.core.JsonGenerator;
 import com.fasterxml.jackson.core.JsonToken;
 import com.fasterxml.jackson.core.type.WritableTypeId;
+import com.fasterxml.jackson.databind.AnnotationIntrospector;
 import com.fasterxml.jackson.databind.BeanDescription;
 import com.fasterxml.jackson.databind.BeanProperty;
 import com.fasterxml.jackson.databind.JavaType;
@@ -10,6 +14,8 @@ import com.fasterxml.jackson.databind.JsonMappingException;
 import com.fasterxml.jackson.databind.JsonSerializer;
 import com.fasterxml.jackson.databind.SerializationConfig;
 import com.fasterxml.jackson.databind.SerializerProvider;
+import com.fasterxml.jackson.databind.introspect.AnnotatedClass;
+import com.fasterxml.jackson.databind.introspect.AnnotatedMember;
 import com.fasterxml.jackson.databind.jsontype.TypeSerializer;
 import com.fasterxml.jackson.databind.ser.BeanSerializerModifier;
 import com.fasterxml.jackson.databind.ser.ContainerSerializer;
@@ -21,7 +27,11 @@ import com.fasterxml.jackson.databind.type.MapType;
 import io.github.ticketrail.client.internal.DataTypes;
 import io.github.ticketrail.client.internal.JsonRules;
 import java.io.IOException;
+import java.util.HashSet;
 import java.util.Map;
+import java.util.Set;
+import java.util.function.Consumer;
+import org.jspecify.annotations.Nullable;
 
 /** Makes Jackson 2 refuse work that is not done and an object whose data it cannot see, and write each map in a stable order. */
 final class Jackson2Writing extends BeanSerializerModifier {
@@ -32,7 +42,7 @@ final class Jackson2Writing extends BeanSerializerModifier {
         Class<?> type = bean.getBeanClass();
         boolean isEmpty = usual instanceof UnknownSerializer
                 || (usual instanceof BeanSerializerBase && !usual.properties().hasNext() && bean.findAnyGetter() == null);
-        String why = !DataTypes.isData(type) ? DataTypes.notData(type).getMessage() : isEmpty ? JsonRules.whyDropped(type) : null;
+        String why = !DataTypes.isData(type) ? DataTypes.notData(type).getMessage() : isEmpty ? whyDropped(config, bean) : null;
         return why == null ? usual : new JsonSerializer<Object>() {
             @Override
             public void serialize(Object value, JsonGenerator json, SerializerProvider serializers) {
@@ -44,6 +54,29 @@ final class Jackson2Writing extends BeanSerializerModifier {
                 serialize(value, json, serializers);
             }
         };
+    }
+
+    /** Jackson's description of a class includes its mix-ins. */
+    private static @Nullable String whyDropped(SerializationConfig config, BeanDescription bean) {
+        AnnotatedClass type = bean.getClassInfo();
+        JsonIncludeProperties.Value only = config.getDefaultPropertyInclusions(bean.getBeanClass(), type);
+        if (only != null && only.getIncluded() != null && only.getIncluded().isEmpty()) {
+            return null;
+        }
+        JsonIgnoreProperties.Value named = config.getDefaultPropertyIgnorals(bean.getBeanClass(), type);
+        Set<String> names = named == null ? Set.of() : named.findIgnoredForSerialization();
+        Set<String> ignored = new HashSet<>(names);
+        bean.findProperties().stream().filter(property -> names.contains(property.getName()))
+                .forEach(property -> ignored.add(property.getInternalName()));
+        AnnotationIntrospector annotations = config.getAnnotationIntrospector();
+        Consumer<AnnotatedMember> collect = member -> {
+            if (annotations.hasIgnoreMarker(member) || annotations.findPropertyAccess(member) == Access.WRITE_ONLY) {
+                ignored.add(member.getName());
+            }
+        };
+        type.fields().forEach(collect);
+        type.memberMethods().forEach(collect);
+        return JsonRules.whyDropped(bean.getBeanClass(), ignored);
     }
 
     @Override

@@ -14,12 +14,14 @@ import org.jspecify.annotations.Nullable;
 final class InTransaction implements DatabaseHandler<Object>, TransactionHandler<Object>, ChoosesTransactions {
     private final HandlerMethod method;
     private final UnaryOperator<Transactions> attributes;
+    private final UnaryOperator<Exception> failures;
     private UnaryOperator<Connection> timed = UnaryOperator.identity();
 
-    /** {@code attributes} gives the inbox's transactions those of the method's {@code @Transactional}. */
-    InTransaction(HandlerMethod method, UnaryOperator<Transactions> attributes) {
+    /** The operators apply the method's {@code @Transactional} to the inbox's transactions, and to what the method throws. */
+    InTransaction(HandlerMethod method, UnaryOperator<Transactions> attributes, UnaryOperator<Exception> failures) {
         this.method = method;
         this.attributes = attributes;
+        this.failures = failures;
     }
 
     @Override
@@ -33,11 +35,19 @@ final class InTransaction implements DatabaseHandler<Object>, TransactionHandler
 
     @Override
     public @Nullable Object handle(Object body, Task task, Connection db) throws Exception {
-        return method.call(body, task, null, timed.apply(db));
+        return call(body, task, null, db);
     }
 
     @Override
     public @Nullable Object handle(Object input, Call call, Connection db) throws Exception {
-        return method.call(input, call.task(), call, timed.apply(db));
+        return call(input, call.task(), call, db);
+    }
+
+    private @Nullable Object call(Object body, Task task, @Nullable Call call, Connection db) throws Exception {
+        try {
+            return method.call(body, task, call, timed.apply(db));
+        } catch (Exception error) {
+            throw failures.apply(error);
+        }
     }
 }

@@ -16,7 +16,7 @@ import tools.jackson.databind.type.ArrayType;
 import tools.jackson.databind.type.ReferenceType;
 
 /**
- * Makes Jackson 3 give an integer type the exact value, or refuse. The decontext check that, and not the parser of the body,
+ * Makes Jackson 3 give an integer type the exact value, or refuse. The deserializers check that, and not the parser of the body,
  * because Jackson buffers some values, such as those before a type id, and reads them with another parser.
  */
 final class Jackson3Numbers extends ValueDeserializerModifier {
@@ -93,6 +93,9 @@ final class Jackson3Numbers extends ValueDeserializerModifier {
 
         private void requireExact(JsonParser json) {
             String why = json.hasToken(JsonToken.VALUE_NUMBER_FLOAT) ? JsonRules.whyInexact(json.getString(), handledType()) : null;
+            if (why == null && JsonRules.isByte(handledType())) {
+                why = JsonRules.whyNoByte(json.getString());
+            }
             if (why != null) {
                 throw new StreamReadException(json, why);
             }

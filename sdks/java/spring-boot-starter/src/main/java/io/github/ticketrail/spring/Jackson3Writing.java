@@ -1,17 +1,27 @@
 package io.github.ticketrail.spring;
 
+import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
+import com.fasterxml.jackson.annotation.JsonIncludeProperties;
+import com.fasterxml.jackson.annotation.JsonProperty.Access;
 import io.github.ticketrail.client.internal.DataTypes;
 import io.github.ticketrail.client.internal.JsonRules;
+import java.util.HashSet;
 import java.util.Map;
+import java.util.Set;
+import java.util.function.Consumer;
+import org.jspecify.annotations.Nullable;
 import tools.jackson.core.JsonGenerator;
 import tools.jackson.core.JsonToken;
 import tools.jackson.core.type.WritableTypeId;
+import tools.jackson.databind.AnnotationIntrospector;
 import tools.jackson.databind.BeanDescription;
 import tools.jackson.databind.BeanProperty;
 import tools.jackson.databind.JavaType;
 import tools.jackson.databind.SerializationConfig;
 import tools.jackson.databind.SerializationContext;
 import tools.jackson.databind.ValueSerializer;
+import tools.jackson.databind.introspect.AnnotatedClass;
+import tools.jackson.databind.introspect.AnnotatedMember;
 import tools.jackson.databind.jsontype.TypeSerializer;
 import tools.jackson.databind.ser.ValueSerializerModifier;
 import tools.jackson.databind.ser.bean.BeanSerializerBase;
@@ -29,7 +39,7 @@ final class Jackson3Writing extends ValueSerializerModifier {
         Class<?> type = bean.getBeanClass();
         boolean isEmpty = usual instanceof UnknownSerializer
                 || (usual instanceof BeanSerializerBase && !usual.properties().hasNext() && bean.get().findAnyGetter() == null);
-        String why = !DataTypes.isData(type) ? DataTypes.notData(type).getMessage() : isEmpty ? JsonRules.whyDropped(type) : null;
+        String why = !DataTypes.isData(type) ? DataTypes.notData(type).getMessage() : isEmpty ? whyDropped(config, bean.get()) : null;
         return why == null ? usual : new ValueSerializer<Object>() {
             @Override
             public void serialize(Object value, JsonGenerator json, SerializationContext context) {
@@ -41,6 +51,29 @@ final class Jackson3Writing extends ValueSerializerModifier {
                 serialize(value, json, context);
             }
         };
+    }
+
+    /** Jackson's description of a class includes its mix-ins. */
+    private static @Nullable String whyDropped(SerializationConfig config, BeanDescription bean) {
+        AnnotatedClass type = bean.getClassInfo();
+        JsonIncludeProperties.Value only = config.getDefaultPropertyInclusions(bean.getBeanClass(), type);
+        if (only != null && only.getIncluded() != null && only.getIncluded().isEmpty()) {
+            return null;
+        }
+        JsonIgnoreProperties.Value named = config.getDefaultPropertyIgnorals(bean.getBeanClass(), type);
+        Set<String> names = named == null ? Set.of() : named.findIgnoredForSerialization();
+        Set<String> ignored = new HashSet<>(names);
+        bean.findProperties().stream().filter(property -> names.contains(property.getName()))
+                .forEach(property -> ignored.add(property.getInternalName()));
+        AnnotationIntrospector annotations = config.getAnnotationIntrospector();
+        Consumer<AnnotatedMember> collect = member -> {
+            if (annotations.hasIgnoreMarker(config, member) || annotations.findPropertyAccess(config, member) == Access.WRITE_ONLY) {
+                ignored.add(member.getName());
+            }
+        };
+        type.fields().forEach(collect);
+        type.memberMethods().forEach(collect);
+        return JsonRules.whyDropped(bean.getBeanClass(), ignored);
     }
 
     @Override

@@ -118,7 +118,8 @@ public final class SpringTransactions implements Transactions {
     static @Nullable SpringTransactions running() {
         Running running = RUNNING.get();
         boolean isBound = running != null && running.holder == TransactionSynchronizationManager.getResource(running.transactions.database);
-        return isBound && TransactionWatch.isOpen() ? running.transactions : null;
+        return isBound && TransactionSynchronizationManager.isActualTransactionActive() && !TransactionWatch.hasEnded(running.holder)
+                ? running.transactions : null;
     }
 
     /** The level of the current transaction. It may come from the pool or the database. */
@@ -142,13 +143,14 @@ public final class SpringTransactions implements Transactions {
     }
 
     private void join(Work<?> work) throws Exception {
-        if (TransactionWatch.hasEnded()) {
+        Object holder = TransactionSynchronizationManager.getResource(database);
+        if (TransactionWatch.hasEnded(holder)) {
             throw new IllegalTransactionStateException("expected an open transaction for the outbox, but it has ended; "
                     + "call the outbox before the commit, or in a transaction with Propagation.REQUIRES_NEW");
         }
-        if (TransactionWatch.isOfOuterTransaction(TransactionSynchronizationManager.getResource(database))) {
+        if (TransactionWatch.isOfOuterTransaction(holder)) {
             throw new IllegalTransactionStateException("expected a transaction of the outbox's database, but the innermost one is of "
-                    + "another; call the outbox in a @Transactional method of its own manager, or give that database an outbox");
+                    + "another; call the outbox outside the inner transaction, or in one of its own with Propagation.REQUIRES_NEW");
         }
         TransactionStatus transaction;
         try {
@@ -241,7 +243,7 @@ public final class SpringTransactions implements Transactions {
     }
 
     /** The outermost exception of this type in a chain of causes. */
-    private static <T extends Throwable> Optional<T> find(Class<T> type, Throwable error) {
+    static <T extends Throwable> Optional<T> find(Class<T> type, Throwable error) {
         return Stream.iterate(error, Objects::nonNull, Throwable::getCause).limit(DEPTH)
                 .filter(type::isInstance).map(type::cast).findFirst();
     }

@@ -3,22 +3,29 @@ package io.github.ticketrail.spring;
 import io.github.ticketrail.client.Transactions;
 import io.github.ticketrail.client.testing.TestServer;
 import java.io.IOException;
+import java.net.URLEncoder;
 import java.nio.charset.StandardCharsets;
 import java.sql.Connection;
 import java.sql.DatabaseMetaData;
+import java.sql.ResultSet;
 import java.sql.SQLException;
+import java.sql.Statement;
 import java.util.List;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
+import org.apache.commons.logging.LogFactory;
 import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.support.BeanDefinitionRegistry;
+import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.jdbc.DataSourceBuilder;
 import org.springframework.boot.jdbc.UnsupportedDataSourcePropertyException;
 import org.springframework.boot.sql.init.dependency.DependsOnDatabaseInitialization;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.AnnotatedBeanDefinitionReader;
 import org.springframework.context.annotation.Bean;
+import org.springframework.core.env.Environment;
 import org.springframework.core.io.FileSystemResourceLoader;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.test.context.ContextConfigurationAttributes;
@@ -62,11 +69,14 @@ final class TestServerCustomizers implements ContextCustomizerFactory {
     }
 
     static final class Properties {
-        /** The node has no TLS and no tokens, and its relay serves one namespace. */
+        /**
+         * The node has no TLS and no tokens, and its relay serves one namespace. It starts only when its address is needed: it takes
+         * the DataSource, whose properties may come from a registrar that has not run yet.
+         */
         @Bean
-        static DynamicPropertyRegistrar ticketrailTestProperties(TestServer server) {
+        static DynamicPropertyRegistrar ticketrailTestProperties(ObjectProvider<TestServer> server) {
             return properties -> {
-                properties.add("ticketrail.addr", server::address);
+                properties.add("ticketrail.addr", () -> server.getObject().address());
                 properties.add("ticketrail.namespace", () -> "default");
                 List.of("token", "token-file", "tls.ca", "tls.cert", "tls.key")
                         .forEach(name -> properties.add("ticketrail." + name, () -> ""));
@@ -85,17 +95,40 @@ final class TestServerCustomizers implements ContextCustomizerFactory {
         /** The migrations come first, because Flyway refuses a schema that has tables already. */
         @Bean
         @DependsOnDatabaseInitialization
-        static TestServer ticketrailTestServer(Customizer customizer, BeanFactory beans) throws SQLException {
+        static TestServer ticketrailTestServer(Customizer customizer, BeanFactory beans, Environment environment) throws SQLException {
             DataSource database = beans.getBeanProvider(Transactions.class).getIfAvailable() instanceof SpringTransactions chosen
                     ? chosen.database() : beans.getBeanProvider(DataSource.class).getIfUnique();
-            return customizer.applyTo(database == null ? TestServer.startShared() : startFor(database));
+            // The bean of the properties waits for this node's address.
+            boolean createsTables = Binder.get(environment).bind("ticketrail.create-tables", Boolean.class).orElse(false);
+            return customizer.applyTo(database == null ? TestServer.startShared() : startFor(database, createsTables));
         }
 
-        private static TestServer startFor(DataSource database) throws SQLException {
+        private static TestServer startFor(DataSource database, boolean createsTables) throws SQLException {
             try (Connection db = database.getConnection()) {
                 DatabaseMetaData about = db.getMetaData();
-                return about.getDatabaseProductName().equals("PostgreSQL")
-                        ? TestServer.start(about.getURL(), about.getUserName(), password(database)) : TestServer.startShared();
+                if (!about.getDatabaseProductName().equals("PostgreSQL")) {
+                    return TestServer.startShared();
+                }
+                // A relay would create the outbox, and so hide that a migration is missing.
+                if (!createsTables && select(db, "SELECT to_regclass('ticketrail_outbox')") == null) {
+                    LogFactory.getLog(AutoConfigureTestServer.class)
+                            .info("The test server runs no relay: ticketrail_outbox is missing, and ticketrail.create-tables is off");
+                    return TestServer.startShared();
+                }
+                return TestServer.start(withSearchPath(about.getURL(), db), about.getUserName(), password(database));
+            }
+        }
+
+        /** The pool or the driver may set a search path that the URL does not show. That of the role or the database needs no help. */
+        private static String withSearchPath(String url, Connection db) throws SQLException {
+            String path = select(db, "SELECT setting FROM pg_settings WHERE name = 'search_path' AND source IN ('client', 'session')");
+            return path == null ? url
+                    : url + (url.contains("?") ? "&" : "?") + "currentSchema=" + URLEncoder.encode(path, StandardCharsets.UTF_8);
+        }
+
+        private static @Nullable String select(Connection db, String query) throws SQLException {
+            try (Statement statement = db.createStatement(); ResultSet row = statement.executeQuery(query)) {
+                return row.next() ? row.getString(1) : null;
             }
         }
 

@@ -1,12 +1,20 @@
 package io.github.ticketrail.spring;
 
+import io.github.ticketrail.client.TaskException;
 import io.github.ticketrail.client.Transactions;
 import java.lang.reflect.Method;
+import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.function.UnaryOperator;
+import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
+import org.springframework.aop.Advisor;
+import org.springframework.aop.framework.Advised;
+import org.springframework.aop.framework.AopProxyUtils;
+import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.beans.factory.NoSuchBeanDefinitionException;
 import org.springframework.beans.factory.annotation.BeanFactoryAnnotationUtils;
+import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.beans.factory.config.EmbeddedValueResolver;
 import org.springframework.transaction.IllegalTransactionStateException;
@@ -20,6 +28,7 @@ import org.springframework.transaction.interceptor.TransactionAspectSupport;
 import org.springframework.transaction.interceptor.TransactionAttribute;
 import org.springframework.transaction.interceptor.TransactionAttributeSource;
 import org.springframework.transaction.support.AbstractPlatformTransactionManager;
+import org.springframework.util.ClassUtils;
 import org.springframework.util.StringUtils;
 
 /**
@@ -27,6 +36,8 @@ import org.springframework.util.StringUtils;
  * inbox's transaction, and Spring then ignores most of them. This needs spring-tx, which is optional.
  */
 final class TransactionAttributes {
+    private static final String REPOSITORY = "org.springframework.data.repository.Repository";
+
     private final ConfigurableListableBeanFactory beans;
     /** As Spring's proxies find it: on the method, its class or an interface, and also if the method is not public. */
     private final AnnotationTransactionAttributeSource source = new AnnotationTransactionAttributeSource(false);
@@ -38,11 +49,63 @@ final class TransactionAttributes {
         source.setEmbeddedValueResolver(new EmbeddedValueResolver(beans));
         for (TransactionAspectSupport interceptor : beans.getBeansOfType(TransactionAspectSupport.class, false, false).values()) {
             configured = configured == null ? interceptor.getTransactionManager() : configured;
-            TransactionAttributeSource usual = interceptor.getTransactionAttributeSource();
-            if (usual != null) {
-                interceptor.setTransactionAttributeSource(new Checking(this, usual instanceof Checking earlier ? earlier.usual : usual));
+            check(interceptor);
+        }
+        // Each repository of Spring Data has an interceptor of its own, which is no bean.
+        if (ClassUtils.isPresent(REPOSITORY, beans.getBeanClassLoader())) {
+            Class<?> repository = ClassUtils.resolveClassName(REPOSITORY, beans.getBeanClassLoader());
+            beans.addBeanPostProcessor(new BeanPostProcessor() {
+                @Override
+                public Object postProcessAfterInitialization(Object lazy, String name) {
+                    if (repository.isInstance(lazy)) {
+                        checkInterceptorsOf(lazy);
+                    }
+                    return lazy;
+                }
+            });
+            Stream.of(beans.getBeanNamesForType(repository, false, false)).filter(beans::containsSingleton)
+                    .forEach(name -> checkInterceptorsOf(beans.getBean(name)));
+        }
+    }
+
+    private void checkInterceptorsOf(Object bean) {
+        for (Object layer = bean; layer instanceof Advised proxy; layer = AopProxyUtils.getSingletonTarget(layer)) {
+            for (Advisor advisor : proxy.getAdvisors()) {
+                if (advisor.getAdvice() instanceof TransactionAspectSupport interceptor) {
+                    check(interceptor);
+                }
             }
         }
+    }
+
+    private void check(TransactionAspectSupport interceptor) {
+        TransactionAttributeSource usual = interceptor.getTransactionAttributeSource();
+        if (usual != null) {
+            // A repository names its manager, and the getter is protected.
+            String manager = (String) new DirectFieldAccessor(interceptor).getPropertyValue("transactionManagerBeanName");
+            interceptor.setTransactionAttributeSource(
+                    new Checking(this, usual instanceof Checking earlier ? earlier.usual : usual, manager));
+        }
+    }
+
+    /**
+     * Returns what replaces an exception of the method that its {@code noRollbackFor} matches. A failed attempt must leave nothing: it
+     * runs again, or its saga takes it for one without an effect.
+     */
+    UnaryOperator<Exception> failuresOf(Class<?> type, Method method) {
+        if (!(source.getTransactionAttribute(method, type) instanceof RuleBasedTransactionAttribute rules)) {
+            return UnaryOperator.identity();
+        }
+        return error -> {
+            boolean wouldCommit = !rules.rollbackOn(error) && rules.getRollbackRules().stream()
+                    .anyMatch(rule -> rule instanceof NoRollbackRuleAttribute && rule.getDepth(error) >= 0);
+            // PostgreSQL commits nothing after a failed statement either, and the inbox must still see an outage as one.
+            if (!wouldCommit || SpringTransactions.find(SQLException.class, error).isPresent()) {
+                return error;
+            }
+            return TaskException.retry("ROLLED_BACK", "expected to commit, as noRollbackFor or dontRollbackOn asks, but with inTransaction "
+                    + "each exception rolls back; catch it in the method: " + error).because(error);
+        };
     }
 
     /** Returns what gives the inbox's transactions the method's attributes. Both throw {@link IllegalArgumentException} to refuse. */
@@ -56,16 +119,11 @@ final class TransactionAttributes {
         if (apart != null || attribute.isReadOnly()) {
             throw refusal(apart == null ? "readOnly" : apart, "give the method a plain @Transactional");
         }
-        // A failed attempt must leave nothing: it runs again, or its saga takes it for one without an effect.
-        if (attribute instanceof RuleBasedTransactionAttribute rules
-                && rules.getRollbackRules().stream().anyMatch(NoRollbackRuleAttribute.class::isInstance)) {
-            throw refusal("noRollbackFor or dontRollbackOn, and each exception rolls that one back", "catch the exception in the method");
-        }
         return ofInbox -> {
             if (!(ofInbox instanceof SpringTransactions spring)) {
                 return onConnection(ofInbox, attribute);
             }
-            TransactionManager manager = managerOf(attribute, type);
+            TransactionManager manager = managerOf(attribute, type, null);
             if (manager != null && !spring.isJoinedBy(manager)) {
                 String name = StringUtils.hasText(attribute.getQualifier()) ? " " + attribute.getQualifier() : "";
                 throw refusal("another transaction manager" + name, "name the manager of the inbox's database");
@@ -120,8 +178,8 @@ final class TransactionAttributes {
         return Integer.toString(level);
     }
 
-    /** The manager that Spring's proxy uses, if there is one. */
-    private @Nullable TransactionManager managerOf(TransactionAttribute attribute, @Nullable Class<?> type) {
+    /** The manager that Spring's proxy uses, if there is one. {@code named} is the default of its interceptor. */
+    private @Nullable TransactionManager managerOf(TransactionAttribute attribute, @Nullable Class<?> type, @Nullable String named) {
         if (StringUtils.hasText(attribute.getQualifier())) {
             return BeanFactoryAnnotationUtils.qualifiedBeanOfType(beans, TransactionManager.class, attribute.getQualifier());
         }
@@ -133,11 +191,15 @@ final class TransactionAttributes {
         } catch (NoSuchBeanDefinitionException none) {
             // The qualifier of a class need not be that of a manager.
         }
+        if (StringUtils.hasText(named)) {
+            return BeanFactoryAnnotationUtils.qualifiedBeanOfType(beans, TransactionManager.class, named);
+        }
         return configured == null ? beans.getBeanProvider(TransactionManager.class).getIfUnique() : configured;
     }
 
     /** An interceptor asks its source at each call. Spring offers no other way to see a call that joins a transaction. */
-    private record Checking(TransactionAttributes attributes, TransactionAttributeSource usual) implements TransactionAttributeSource {
+    private record Checking(TransactionAttributes attributes, TransactionAttributeSource usual, @Nullable String manager)
+            implements TransactionAttributeSource {
         @Override
         public boolean isCandidateClass(Class<?> type) {
             return usual.isCandidateClass(type);
@@ -151,7 +213,7 @@ final class TransactionAttributes {
                 return attribute;
             }
             SpringTransactions running = apart(attribute) == null ? SpringTransactions.running() : null;
-            int level = running != null && running.isJoinedBy(attributes.managerOf(attribute, type))
+            int level = running != null && running.isJoinedBy(attributes.managerOf(attribute, type, manager))
                     ? running.isolation() : attribute.getIsolationLevel();
             if (level < attribute.getIsolationLevel()) {
                 String wanted = name(attribute.getIsolationLevel());

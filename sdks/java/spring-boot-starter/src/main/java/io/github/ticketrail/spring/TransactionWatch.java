@@ -33,6 +33,15 @@ final class TransactionWatch implements TransactionExecutionListener {
             this.outer = outer;
         }
 
+        boolean holds(@Nullable Object resource) {
+            return resources.stream().anyMatch(bound -> bound == resource);
+        }
+
+        /** Whether the resource belongs to a transaction around this one. */
+        boolean inherits(@Nullable Object resource) {
+            return outer != null && outer.holds(resource);
+        }
+
         @Override
         public int getOrder() {
             return HIGHEST_PRECEDENCE;
@@ -72,23 +81,32 @@ final class TransactionWatch implements TransactionExecutionListener {
     }
 
     static boolean isOpen() {
-        return TransactionSynchronizationManager.isActualTransactionActive() && !hasEnded();
+        return TransactionSynchronizationManager.isActualTransactionActive() && !hasEnded(null);
     }
 
-    /** Whether this thread runs the callbacks after a commit or a rollback. */
-    static boolean hasEnded() {
-        Watched current = current();
-        return current != null && current.hasEnded;
+    /** Whether this thread runs the callbacks after a commit or a rollback, other than those inside this resource's transaction. */
+    static boolean hasEnded(@Nullable Object resource) {
+        Watched innermost = innermost(resource);
+        return innermost != null && innermost.hasEnded;
     }
 
-    /** Whether this bound resource belongs to a transaction inside which another manager has begun one. */
+    /** Whether this bound resource belongs to a transaction inside which one of another manager is open. */
     static boolean isOfOuterTransaction(@Nullable Object resource) {
-        for (Watched watched = current(); watched != null; watched = watched.outer) {
-            if (watched.isSuspended && watched.resources.stream().anyMatch(bound -> bound == resource)) {
-                return true;
+        Watched innermost = innermost(resource);
+        // Only its suspension shows a manager that is not watched. One that has ended resumes it after its callbacks.
+        return innermost != null
+                && (innermost.inherits(resource) || (innermost == current() && innermost.isSuspended && innermost.holds(resource)));
+    }
+
+    /** Skips the transactions of other managers that have ended inside that of this resource. */
+    private static @Nullable Watched innermost(@Nullable Object resource) {
+        Watched watched = current();
+        if (watched != null && !watched.isSuspended) {
+            while (watched != null && watched.hasEnded && watched.inherits(resource)) {
+                watched = watched.outer;
             }
         }
-        return false;
+        return watched;
     }
 
     /** Skips a transaction of whose end no listener was told. */

@@ -151,12 +151,12 @@ final class WorkerFinder {
 
     private InTransaction inTransaction(Site site, HandlerMethod handler) {
         if (!ClassUtils.isPresent("org.springframework.transaction.TransactionDefinition", WorkerFinder.class.getClassLoader())) {
-            return new InTransaction(handler, UnaryOperator.identity());
+            return new InTransaction(handler, UnaryOperator.identity(), UnaryOperator.identity());
         }
         if (attributes == null) {
             attributes = new TransactionAttributes(context.getBeanFactory());
         }
-        return new InTransaction(handler, attributes.of(site.type, site.method));
+        return new InTransaction(handler, attributes.of(site.type, site.method), attributes.failuresOf(site.type, site.method));
     }
 
     private void requireSpringsTransaction(HandlerMethod handler) {

@@ -18,6 +18,7 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.List;
 import java.util.Map;
+import java.util.NoSuchElementException;
 import java.util.concurrent.CountDownLatch;
 import java.util.function.Consumer;
 import javax.sql.DataSource;
@@ -51,7 +52,7 @@ import org.springframework.transaction.support.TransactionTemplate;
 /** The attributes of Spring's transactions, with the managers of JDBC and JPA. SignatureTest has those that fail the start. */
 class AttributesTest {
     @EnableTransactionManagement(proxyTargetClass = true)
-    @Import({TicketrailAutoConfiguration.class, Seats.class, Office.class})
+    @Import({TicketrailAutoConfiguration.class, Seats.class, Office.class, Lenient.class})
     static class Application {}
 
     static class Seats {
@@ -139,6 +140,29 @@ class AttributesTest {
         }
     }
 
+    @Transactional(noRollbackFor = NoSuchElementException.class)
+    static class Lenient {
+        private final Seats seats;
+
+        Lenient(Seats seats) {
+            this.seats = seats;
+        }
+
+        @TicketrailListener(value = "${q}.lenient", inTransaction = true)
+        void spring(String how) throws Exception {
+            seats.sell();
+            if (!how.isEmpty()) {
+                throw how.equals("matching") ? new NoSuchElementException(how) : new Exception(how);
+            }
+        }
+
+        @jakarta.transaction.Transactional(dontRollbackOn = NoSuchElementException.class)
+        @TicketrailListener(value = "${q}.jakarta", inTransaction = true)
+        void jakarta(String how) throws Exception {
+            spring(how);
+        }
+    }
+
     @TestInstance(TestInstance.Lifecycle.PER_CLASS)
     abstract static class Table {
         final String name = "attributes_" + getClass().getSimpleName().toLowerCase();
@@ -158,7 +182,8 @@ class AttributesTest {
             Outbox.install(database);
             RAIL.apply("""
                     queues: { Q.plain: { outcome_retention: 1h }, Q.timed: { outcome_retention: 1h },
-                              Q.nested: { outcome_retention: 1h }, Q.checked: { outcome_retention: 1h } }
+                              Q.nested: { outcome_retention: 1h }, Q.checked: { outcome_retention: 1h },
+                              Q.lenient: { outcome_retention: 1h }, Q.jakarta: { outcome_retention: 1h } }
                     sagas:
                       Q:
                         deadline: 15m
@@ -259,12 +284,23 @@ class AttributesTest {
         }
 
         @Test
+        void noRollbackForIsRefusedOnlyWhenItsExceptionLeavesTheHandler() {
+            for (String queue : List.of("lenient", "jakarta")) {
+                assertThat(handled(queue, "").failure()).isEmpty();
+                assertThat(handled(queue, "other").failure().orElseThrow().text()).isEqualTo("other");
+                assertThat(handled(queue, "matching").failure().orElseThrow().text()).contains("noRollbackFor", "NoSuchElementException");
+            }
+            assertSold(2);
+        }
+
+        @Test
         void theInnermostTransactionMustBeThatOfTheOutbox() throws Exception {
             DataSource other = new DriverManagerDataSource(Servers.database(name + "_billing"));
             TransactionTemplate billing = new TransactionTemplate(new JdbcTransactionManager(other));
             in(outer -> {}, () -> {
                 billing.executeWithoutResult(inner -> {
-                    assertThatThrownBy(seats::sell).isInstanceOf(IllegalTransactionStateException.class).hasMessageContaining("innermost");
+                    assertThatThrownBy(seats::sell).isInstanceOf(IllegalTransactionStateException.class)
+                            .hasMessageContainingAll("innermost", "REQUIRES_NEW");
                     seats.sellApart();
                 });
                 seats.sell();

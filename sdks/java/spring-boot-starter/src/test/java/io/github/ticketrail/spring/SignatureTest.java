@@ -153,18 +153,6 @@ class SignatureTest {
         void on() {}
     }
 
-    static class NoRollback {
-        @Transactional(noRollbackFor = IllegalStateException.class)
-        @SagaStep(value = "q", inTransaction = true)
-        void on() {}
-    }
-
-    @jakarta.transaction.Transactional(dontRollbackOn = IllegalStateException.class)
-    static class NoJakartaRollback {
-        @TicketrailListener(value = "q", inTransaction = true)
-        void on() {}
-    }
-
     static Stream<Arguments> wrong() {
         return Stream.of(
                 arguments(NewTransaction.class, "it is @Transactional with REQUIRES_NEW"),
@@ -172,8 +160,6 @@ class SignatureTest {
                 arguments(InterfaceWithoutTransaction.class, "it is @Transactional with NEVER"),
                 arguments(NewJakartaTransaction.class, "it is @Transactional with REQUIRES_NEW"),
                 arguments(ReadOnly.class, "it is @Transactional with readOnly"),
-                arguments(NoRollback.class, "it is @Transactional with noRollbackFor"),
-                arguments(NoJakartaRollback.class, "dontRollbackOn"),
                 arguments(TwoBodies.class, "parameter 2 is a body too"),
                 arguments(ListenerWithCall.class, "[a body, a Task] as parameters, but parameter 1 is a Call"),
                 arguments(WithMessage.class, "a body of your own type"),

@@ -1,8 +1,11 @@
 package io.github.ticketrail.spring;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import com.zaxxer.hikari.HikariDataSource;
 import io.github.ticketrail.client.Outbox;
+import io.github.ticketrail.client.OutboxException;
 import io.github.ticketrail.client.testing.TestServer;
 import java.lang.reflect.Method;
 import java.time.Duration;
@@ -17,9 +20,11 @@ import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
 import org.springframework.core.SpringProperties;
+import org.springframework.core.env.Environment;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.test.context.ContextConfiguration;
+import org.springframework.test.context.DynamicPropertyRegistrar;
 import org.springframework.test.context.TestContextManager;
 import org.springframework.test.context.TestPropertySource;
 import org.springframework.transaction.PlatformTransactionManager;
@@ -54,6 +59,7 @@ class TestServerTest {
 
     @AutoConfigureTestServer("classpath:mail.yaml")
     @ContextConfiguration(classes = Application.class)
+    @TestPropertySource(properties = "ticketrail.create-tables=true")
     static class First {}
 
     @TestPropertySource(properties = "ticketrail.namespace=production")
@@ -65,6 +71,38 @@ class TestServerTest {
 
     @TestPropertySource(properties = "other=context")
     static class AlsoWithoutDatabase extends WithoutDatabase {}
+
+    /** As an auto-configuration, its registrar comes after the starter's, as each one does in a {@code @SpringBootTest}. */
+    static class Container {
+        @Bean
+        static DynamicPropertyRegistrar container() {
+            return properties -> properties.add("url", () -> url);
+        }
+    }
+
+    @ImportAutoConfiguration({TicketrailAutoConfiguration.class, Container.class})
+    static class Pooled {
+        @Bean
+        HikariDataSource database(Environment environment) {
+            HikariDataSource pool = new HikariDataSource();
+            pool.setJdbcUrl(environment.getRequiredProperty("url"));
+            pool.setSchema(environment.getProperty("schema"));
+            pool.setMaximumPoolSize(2);
+            return pool;
+        }
+
+        @Bean
+        PlatformTransactionManager manager(DataSource database) {
+            return new JdbcTransactionManager(database);
+        }
+    }
+
+    @AutoConfigureTestServer
+    @ContextConfiguration(classes = {Pooled.class, Mailer.class})
+    static class Registered {}
+
+    @TestPropertySource(properties = "schema=sales")
+    static class InSchema extends Registered {}
 
     private final List<TestContextManager> managers = new ArrayList<>();
 
@@ -100,6 +138,37 @@ class TestServerTest {
             assertThat(seen).containsExactlyInAnyOrderElementsOf(mails);
             assertThat(server.rail("queue", "list")).contains("receipts");
         }
+    }
+
+    private static void send(ApplicationContext context) {
+        new TransactionTemplate(context.getBean(PlatformTransactionManager.class))
+                .executeWithoutResult(transaction -> context.getBean(Outbox.class).queue("mail").send("a"));
+    }
+
+    @Test
+    void theDatabaseMayComeFromARegistrar() throws Exception {
+        url = Servers.database("registered");
+        ApplicationContext context = begin(new Registered());
+        assertThat(context.getBean(HikariDataSource.class).getJdbcUrl()).isEqualTo(url);
+        assertThat(context.getBean(TicketrailProperties.class).addr()).containsExactly(context.getBean(TestServer.class).address());
+    }
+
+    @Test
+    void theRelayWatchesTheSchemaOfThePool() throws Exception {
+        url = Servers.database("schemas");
+        Servers.sql(url).execute("CREATE SCHEMA sales");
+        Outbox.install(new DriverManagerDataSource(url + "&currentSchema=sales"));
+        ApplicationContext context = begin(new InSchema());
+        send(context);
+        context.getBean(TestServer.class).advance(Duration.ZERO, Servers.PATIENCE);
+        assertThat(context.getBean(Mailer.class).seen).containsExactly("a");
+    }
+
+    @Test
+    void aMissingMigrationIsNotHidden() throws Exception {
+        url = Servers.database("unmigrated");
+        ApplicationContext context = begin(new Registered());
+        assertThatThrownBy(() -> send(context)).isInstanceOf(OutboxException.class).hasMessageContaining("ticketrail_outbox");
     }
 
     @Test

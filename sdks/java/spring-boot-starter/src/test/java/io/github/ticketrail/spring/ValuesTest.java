@@ -7,7 +7,9 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import com.fasterxml.jackson.annotation.JsonFormat;
+import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
+import com.fasterxml.jackson.annotation.JsonProperty;
 import com.fasterxml.jackson.annotation.JsonSubTypes;
 import com.fasterxml.jackson.annotation.JsonTypeInfo;
 import com.fasterxml.jackson.annotation.JsonUnwrapped;
@@ -36,6 +38,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.OptionalLong;
+import java.util.TreeMap;
 import java.util.UUID;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
@@ -49,6 +52,7 @@ import org.junit.jupiter.api.TestInstance;
 import org.springframework.beans.factory.support.StaticListableBeanFactory;
 import org.springframework.boot.jackson.autoconfigure.JacksonAutoConfiguration;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import tools.jackson.databind.json.JsonMapper;
 
 /** One table of round trips, through each codec and each place where a payload is read or written. */
 class ValuesTest {
@@ -78,6 +82,34 @@ class ValuesTest {
     record Meeting(@JsonFormat(with = JsonFormat.Feature.WRITE_DATES_WITH_ZONE_ID) ZonedDateTime at) {}
 
     record Count(int count) {}
+
+    record Level(byte level) {}
+
+    @JsonIgnoreProperties("cents")
+    static class Ignoring extends Invoice {}
+
+    @JsonIgnoreProperties("cache_key")
+    static class Renamed {
+        @JsonProperty("cache_key")
+        String key = "k";
+    }
+
+    @JsonIgnoreProperties(ignoreUnknown = true)
+    record Login(@JsonProperty(access = JsonProperty.Access.WRITE_ONLY) String password) {}
+
+    abstract static class WithoutCents {
+        @JsonIgnore
+        long cents;
+    }
+
+    @Test
+    void aMixInMayIgnoreAllFields() throws Exception {
+        ObjectMapper two = new ObjectMapper().addMixIn(Invoice.class, WithoutCents.class).disable(SerializationFeature.FAIL_ON_EMPTY_BEANS);
+        for (Object mapper : List.of(two, JsonMapper.builder().addMixIn(Invoice.class, WithoutCents.class).build())) {
+            JsonCodec codec = Mappers.codec(new StaticListableBeanFactory(Map.of("mapper", mapper)));
+            assertThat(codec.encode(new Invoice())).asString().isEqualTo("{}");
+        }
+    }
 
     @TestInstance(TestInstance.Lifecycle.PER_CLASS)
     abstract static class Table {
@@ -229,6 +261,26 @@ class ValuesTest {
             refusesToRead("{'cents':19.99}", Line.class);
             refusesToRead("[1,19.99]", long[].class);
             List.of(Integer.class, BigInteger.class, OptionalLong.class, AtomicLong.class).forEach(type -> refusesToRead("19.99", type));
+        }
+
+        @Test
+        void aByteRefusesANumberBeyondItsRange() {
+            roundTrip("{'level':-128}", Level.class, new Level(Byte.MIN_VALUE));
+            reads("127", Byte.class, Byte.MAX_VALUE);
+            List.of("{'level':200}", "{'level':200.0}", "{'level':'200'}").forEach(json -> refusesToRead(json, Level.class));
+            refusesToRead("128", Byte.class);
+        }
+
+        @Test
+        void aViewOfASortedMapKeepsItsOrder() {
+            TreeMap<Integer, Integer> ranks = new TreeMap<>(Map.of(1, 0, 2, 0, 3, 0));
+            writes(ranks.descendingMap(), "{'3':0,'2':0,'1':0}");
+            writes(new TreeMap<>(ranks.descendingMap()).headMap(1), "{'3':0,'2':0}");
+        }
+
+        @Test
+        void fieldsThatAreIgnoredOnPurposeAreLeftOut() {
+            writes(List.of(new Ignoring(), new Renamed(), new Login("secret")), "[{},{},{}]");
         }
 
         @Test

@@ -1,6 +1,6 @@
 package io.github.ticketrail.client.internal;
 
-import com.fasterxml.jackson.annotation.JsonIgnore;
+import com.fasterxml.jackson.annotation.JsonIgnoreType;
 import java.lang.reflect.Field;
 import java.lang.reflect.Modifier;
 import java.math.BigDecimal;
@@ -17,6 +17,7 @@ import java.util.Objects;
 import java.util.OptionalInt;
 import java.util.OptionalLong;
 import java.util.Set;
+import java.util.SortedMap;
 import java.util.Spliterator;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
@@ -49,6 +50,21 @@ public final class JsonRules {
         return fits || type == BigInteger.class ? null : "expected a whole number without a point or an exponent, but it is " + token;
     }
 
+    /** Returns whether this is the type of one byte. An array of them is binary data, which others write as numbers up to 255. */
+    public static boolean isByte(Class<?> type) {
+        return type == byte.class || type == Byte.class;
+    }
+
+    /** Returns why a token does not fit a byte, since Jackson would turn 200 into -56; null if it fits or is no number. */
+    public static @Nullable String whyNoByte(@Nullable String token) {
+        try {
+            double value = token == null ? 0 : Double.parseDouble(token);
+            return value < Byte.MIN_VALUE || value > Byte.MAX_VALUE ? "expected a whole number from -128 to 127, but it is " + token : null;
+        } catch (NumberFormatException noNumber) {
+            return null;
+        }
+    }
+
     /** Returns whether a floating-point token would become infinity, which is written back as a string. */
     public static boolean overflowsDouble(String token) {
         return isFinite(token) && Double.isInfinite(Double.parseDouble(token));
@@ -59,27 +75,29 @@ public final class JsonRules {
         return Character.isDigit(token.charAt(token.length() - 1));
     }
 
-    /** Returns the error for a type that is written as <code>{}</code>, if it has data; otherwise null. */
-    public static @Nullable String whyDropped(Class<?> type) {
+    /**
+     * Returns the error for a type that is written as <code>{}</code>, if it has data; otherwise null. {@code ignored} has the names of
+     * the fields and the accessors that are left out on purpose.
+     */
+    public static @Nullable String whyDropped(Class<?> type, Set<String> ignored) {
         // Jackson finds such a helper on each lazily loaded entity.
         if (type.getName().startsWith("org.hibernate.proxy.")) {
             return null;
         }
         return Stream.<Class<?>>iterate(type, Objects::nonNull, Class::getSuperclass)
                 .flatMap(each -> Stream.of(each.getDeclaredFields()))
-                .filter(field -> isData(field, type))
+                .filter(field -> isData(field, ignored))
                 .map(field -> "expected an object with a getter or a public field, but " + type.getName() + " has none, so its field "
                         + field.getName() + " would be lost")
                 .findFirst().orElse(null);
     }
 
-    private static boolean isData(Field field, Class<?> type) {
+    private static boolean isData(Field field, Set<String> ignored) {
         String name = field.getName().toLowerCase(Locale.ROOT);
         return (field.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) == 0
                 && !field.isSynthetic()
-                && !field.isAnnotationPresent(JsonIgnore.class)
-                && Stream.of(type.getMethods()).noneMatch(
-                        method -> method.isAnnotationPresent(JsonIgnore.class) && method.getName().toLowerCase(Locale.ROOT).endsWith(name));
+                && !field.getType().isAnnotationPresent(JsonIgnoreType.class)
+                && ignored.stream().noneMatch(member -> member.toLowerCase(Locale.ROOT).endsWith(name));
     }
 
     /**
@@ -87,6 +105,10 @@ public final class JsonRules {
      * differently in each JVM, and a repeated start of a saga must have the same bytes.
      */
     public static Map<?, ?> inOrder(Map<?, ?> map) {
+        // The views of a TreeMap have an order that they do not report.
+        if (map instanceof SortedMap) {
+            return map;
+        }
         // Only the JDK's maps are known to report their order.
         boolean reports = (map instanceof HashMap || map.getClass().getName().startsWith("java.util.")) && !(map instanceof EnumMap);
         if (map.size() < 2 || !reports || map.entrySet().spliterator().hasCharacteristics(Spliterator.ORDERED)) {

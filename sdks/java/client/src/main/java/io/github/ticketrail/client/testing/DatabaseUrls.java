@@ -23,16 +23,21 @@ final class DatabaseUrls {
         String[] parts = url.substring("jdbc:".length()).split("\\?", 2);
         StringJoiner query = new StringJoiner("&", "?", "").setEmptyValue("");
         StringJoiner options = new StringJoiner(" ");
+        String searchPath = null;
         for (String parameter : parts.length == 2 ? parts[1].split("&") : new String[0]) {
             String[] pair = parameter.split("=", 2);
             String value = pair.length == 2 ? URLDecoder.decode(pair[1], StandardCharsets.UTF_8) : "";
             if (pair[0].equals("currentSchema")) {
-                options.add("-c search_path=" + value.replace(" ", "\\ "));
+                searchPath = value;
             } else if (pair[0].equals("options")) {
                 options.add(value);
             } else if (SHARED.contains(pair[0])) {
                 query.add(pair[0] + "=" + encode(value));
             }
+        }
+        // As with the driver, the last one counts, and overrides the options.
+        if (searchPath != null) {
+            options.add("-c search_path=" + searchPath.replace("\\", "\\\\").replace(" ", "\\ "));
         }
         return parts[0] + (options.length() == 0 ? query : query.add("options=" + encode(options.toString())));
     }

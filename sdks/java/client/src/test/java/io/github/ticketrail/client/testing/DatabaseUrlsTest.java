@@ -12,6 +12,8 @@ class DatabaseUrlsTest {
         assertEquals("postgresql://db:5433/shop", DatabaseUrls.forRail("jdbc:postgresql://db:5433/shop?loggerLevel=OFF"));
         assertEquals("postgresql://db/shop?password=a%20b%26&options=-c%20search_path%3Down",
                 DatabaseUrls.forRail("jdbc:postgresql://db/shop?currentSchema=own&password=a+b%26"));
+        assertEquals("postgresql://db/shop?options=-c%20search_path%3Da%2C%5C%20b",
+                DatabaseUrls.forRail("jdbc:postgresql://db/shop?currentSchema=own&currentSchema=a%2C+b"));
         assertThrows(IllegalArgumentException.class, () -> DatabaseUrls.forRail("jdbc:h2:mem:"));
     }
 }
