@@ -99,11 +99,12 @@ impl<I: Inbox> Inbox for Noting<I> {
             (after, (noted, told))
         };
         let (noted, told) = self.inbox.change(key, noting).await?;
-        if let Some(undo) = noted {
-            // The key has the namespace, the definition, the step, the direction and the id.
-            let [_, definition, step, _, id] = key.splitn(5, '|').collect::<Vec<_>>()[..] else {
-                return Err(InboxError::Closed);
-            };
+        // The key has the namespace, the definition, the step, the kind of record and the id.
+        let [_, definition, step, kind, id] = key.splitn(5, '|').collect::<Vec<_>>()[..] else {
+            return Err(InboxError::Closed);
+        };
+        // The other kinds hold the step's owner, and the result of its undo.
+        if let Some(undo) = noted.filter(|_| kind.starts_with("do")) {
             let [definition, id, step] = [definition, id, step].map(str::to_owned);
             let deed = Deed { definition, id, step, undo, what: What::Noted };
             self.partners.write(&deed).map_err(|error| InboxError::Store(error.into()))?;
