@@ -21,7 +21,8 @@ const STORE_PROBLEM: &str = "ticketrail_archive_problem{kind=\"store\"}";
 fn archives_and_backups_go_to_s3_and_come_back() -> anyhow::Result<()> {
     let _turn = turns::together();
     let Some(s3) = S3::start()? else { return Ok(()) };
-    let mut cluster = Cluster::of(1, &[])?;
+    // A flush in the middle of the large backup's messages would leave two files, each smaller than a part.
+    let mut cluster = Cluster::of(1, &["--flush-age", "10m"])?;
     cluster.start_all()?;
     wrong_settings_are_named(&s3, &cluster).context("wrong settings")?;
     a_failing_store_costs_nothing(&s3, &cluster).context("a failing store")?;

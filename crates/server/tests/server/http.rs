@@ -145,10 +145,10 @@ async fn a_server_that_stops_is_live_and_not_ready() {
     let server = Server::start().await;
     let http = server.http();
     let mut client = server.queues().await;
-    let mut health = tonic_health::pb::health_client::HealthClient::new(server.channel().await);
-    // An open stream keeps the gRPC server busy for a while after the node has stopped.
-    let watch = tonic_health::pb::HealthCheckRequest { service: String::new() };
-    let changes = health.watch(watch).await.expect("a stream").into_inner();
+    // The server waits for a client that does not answer its goodbye, also after the node has stopped.
+    let mut silent = TcpStream::connect(&server.address).await.expect("a connection");
+    silent.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.expect("a preface and settings");
+    silent.read_exact(&mut [0; 9]).await.expect("the server's settings");
     send(&mut client, "orders", &["a"]).await;
     let stopping = server.begin_stop();
     let answer = until_some("a server that is not ready", async || {
@@ -157,8 +157,13 @@ async fn a_server_that_stops_is_live_and_not_ready() {
     })
     .await;
     assert!(answer.body.contains("[-] not-stopping: expected a running server"), "{answer:?}");
+    let goodbye = b"\0\0\x08\x07";
+    let mut said = Vec::new();
+    while !said.windows(goodbye.len()).any(|head| head == goodbye) {
+        said.push(silent.read_u8().await.expect("a GOAWAY, once the node has stopped"));
+    }
     assert_eq!(get(&http, "/livez").await.status, 200);
-    drop((changes, health, client));
+    drop((silent, client));
     stopping.wait().await;
 }
 
