@@ -44,7 +44,10 @@ pub(crate) fn other(claims: &Claims, issuer: &Issuer) -> Result<Option<OtherClie
     }
     let known: Vec<&str> = issuer.client_ids().chain(issuer.other_clients.iter().map(String::as_str)).collect();
     let clients = if known.is_empty() { "a program for itself".to_owned() } else { known.join(" or ") };
-    let Some(claim) = CLIENT_CLAIMS.into_iter().find(|claim| names_client(claims, claim)) else {
+    // Entra ID and Okta show by another claim which one is theirs. The others may then be a company's own.
+    let providers = [("appidacr", "appid"), ("ver", "cid")].into_iter().filter(|(sign, _)| claims.contains_key(*sign));
+    let mut ordered = ["azp"].into_iter().chain(providers.map(|(_, claim)| claim)).chain(CLIENT_CLAIMS);
+    let Some(claim) = ordered.find(|claim| names_client(claims, claim)) else {
         // Then any of its audiences may be the client, or its subject is.
         let is_known = texts(claims, "aud").all(|audience| known.contains(&audience))
             || texts(claims, "sub").any(|subject| known.contains(&subject) && is_about_itself(claims, subject));
@@ -152,6 +155,10 @@ mod tests {
             (json!({ "client_id": "crm", "typ": "Bearer" }), "client_id"),
             (json!({ "azp": "", "cid": "crm", "scp": ["openid"] }), "cid"),
             (json!({ "appid": "crm", "appidacr": "1" }), "appid"),
+            // A company's own claim does not hide the provider's.
+            (json!({ "appid": "crm", "appidacr": "1", "ver": "1.0", "scp": "read", "cid": "console" }), "appid"),
+            (json!({ "cid": "crm", "ver": 1, "scp": ["openid"], "client_id": "console" }), "cid"),
+            (json!({ "client_id": "crm", "scp": ["openid"], "cid": "console" }), "client_id"),
             // An audience is no client.
             (json!({ "azp": "api" }), "azp"),
             // These only look like the tokens of programs.

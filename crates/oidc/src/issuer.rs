@@ -113,7 +113,7 @@ impl Issuer {
         if self.name_claims.is_empty() {
             return Err("name_claim: expected the name of a claim, but the list is empty".to_owned());
         }
-        if let Some(pattern) = self.other_clients.iter().find(|client| client.ends_with('*')) {
+        if let Some(pattern) = self.other_clients.iter().find(|client| client.contains('*')) {
             return Err(format!(
                 "other_clients: expected whole ids, but got {pattern:?}; an identity's `azp` can have a `*`"
             ));
