@@ -147,7 +147,7 @@ func restoreFloats(v reflect.Value) {
 }
 
 // holds reports whether a float64 stands for a number. It does for any fraction. An integer must be exact, and must be written
-// back with the same digits.
+// back as the same number: 1<<60 is exact, but a handler that passed it on would send 1152921504606847000, which is 24 more.
 func holds(float float64, number string) bool {
 	return strings.ContainsAny(number, ".eE") ||
 		strconv.FormatFloat(float, 'f', 0, 64) == number && strconv.FormatFloat(float, 'f', -1, 64) == number

@@ -37,6 +37,28 @@ func TestOnlyAnIntegerThatAFloatWouldChangeIsNoFloat(t *testing.T) {
 	})
 }
 
+func TestAnUntypedIntegerIsAFloatWhereverThatReadsAndWritesItExactly(t *testing.T) {
+	for digits, want := range map[string]any{
+		"9007199254740992":       float64(1 << 53),
+		"-9007199254740994":      float64(-1<<53 - 2),
+		"1700000000000000000":    1.7e18,
+		"1000000000000000000000": 1e21,
+		// A float64 would read the first two as other numbers, and write the last two as others.
+		"9007199254740993":     json.Number("9007199254740993"),
+		"1152921504606847000":  json.Number("1152921504606847000"),
+		"1152921504606846976":  json.Number("1152921504606846976"),
+		"-9223372036854775808": json.Number("-9223372036854775808"),
+	} {
+		var read any
+		same(t, "the error", bodies{}.decode([]byte(digits), "", &read), nil)
+		same(t, digits, read, want)
+		written, _, err := bodies{}.encode(read)
+		same(t, "the error", err, nil)
+		number, _ := new(big.Rat).SetString(string(written))
+		same(t, "what is written back", number.RatString(), digits)
+	}
+}
+
 // ownNumbers keeps every number as it is written.
 type ownNumbers struct{ Value any }
 

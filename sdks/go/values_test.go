@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math"
 	"math/big"
+	"strings"
 	"testing"
 	"time"
 
@@ -40,7 +41,6 @@ func (d decimal) MarshalJSON() ([]byte, error) {
 
 func TestValuesSurviveOrAreRefusedInEachPlace(t *testing.T) {
 	type raw = json.RawMessage
-	type hidden struct{ cents int }
 	type route struct{ Zoo, Airport int }
 	_, server, _ := start(t, valueDefinitions)
 	at := time.Date(2030, 1, 2, 3, 4, 5, 6, time.FixedZone("", 330*60))
@@ -54,8 +54,6 @@ func TestValuesSurviveOrAreRefusedInEachPlace(t *testing.T) {
 		"fraction into an integer": roundTrips[struct{ Cents int64 }](raw(`{"Cents":19.99}`), "DECODE"),
 		"time with a zone":         roundTrips[time.Time](at, `time.Time "2030-01-02T03:04:05.000000006+05:30"`),
 		"order of keys":            roundTrips[struct{ R raw }](map[string]any{"R": route{1, 2}}, `{"R":{"Zoo":1,"Airport":2}}`),
-		"data that JSON drops":     roundTrips[any](hidden{7}, "refused"),
-		"NaN":                      roundTrips[any](math.NaN(), "refused"),
 		"unread field of a struct": roundTrips[struct{ ID int }](raw(`{"ID":1,"odd":[1e999,123456789012345678901234567890]}`), `{"ID":1}`),
 		"unread field of a map":    roundTrips[map[string]any](raw(`{"id":1,"odd":1e999}`), `{"id":1,"odd":1e999}`),
 	} {
@@ -63,7 +61,7 @@ func TestValuesSurviveOrAreRefusedInEachPlace(t *testing.T) {
 	}
 }
 
-// roundTrips writes a value in each place, and reads it there as a T. want is what is read, or "DECODE" or "refused".
+// roundTrips writes a value in each place, and reads it there as a T. want is what is read, or "DECODE".
 func roundTrips[T any](value any, want string) func(*testing.T, *ticketrailtest.Server) {
 	// show writes a value back, after its type unless it is an object.
 	show := func(read T) string {
@@ -78,7 +76,7 @@ func roundTrips[T any](value any, want string) func(*testing.T, *ticketrailtest.
 	decode := func(payload ticketrail.Payload) string {
 		var read T
 		if len(payload) == 0 {
-			return "refused"
+			return "nothing"
 		} else if payload.Decode(&read) != nil {
 			return "DECODE"
 		}
@@ -91,13 +89,11 @@ func roundTrips[T any](value any, want string) func(*testing.T, *ticketrailtest.
 		client := server.Client(ticketrail.WithLogger(slog.New(slog.DiscardHandler)),
 			ticketrail.WithHandlerHook(func(ctx context.Context, _ *ticketrail.Task, next func(context.Context) error) error {
 				var failed *ticketrail.TaskError
-				if err := next(ctx); !errors.As(err, &failed) || failed.Code() == "AGAIN" {
+				if err := next(ctx); !errors.As(err, &failed) || failed.Code() != "DECODE" {
 					return err
 				}
-				if failed.Code() == "DECODE" {
-					seen <- "DECODE"
-				}
-				return nil // so an output that is refused is missing
+				seen <- "DECODE"
+				return nil
 			}))
 		serve := func(queue string, handler func(context.Context, ticketrail.Payload, *ticketrail.Task) (any, error)) {
 			background(t, func(ctx context.Context) error { return ticketrail.Work(ctx, client, queue, handler) })
@@ -126,9 +122,7 @@ func roundTrips[T any](value any, want string) func(*testing.T, *ticketrailtest.
 			}
 		}
 		handled := func(_ any, err error) string {
-			if err != nil {
-				return "refused"
-			}
+			check(t, err)
 			return next(ctx, t, seen)
 		}
 		startSaga := func(definition string, input any) (ticketrail.Started, error) {
@@ -150,5 +144,91 @@ func roundTrips[T any](value any, want string) func(*testing.T, *ticketrailtest.
 		result, err := client.WaitResult(ctx, ticketrail.ByID(sent.ID))
 		check(t, err)
 		expect("result", decode(result))
+	}
+}
+
+// A hidden has data that JSON would drop.
+type hidden struct{ cents int }
+
+func TestWhatJSONCannotKeepIsRefused(t *testing.T) {
+	ctx, server, _ := start(t, valueDefinitions)
+	values := map[string]any{"unexported": hidden{7}, "not-UTF-8": map[string]string{"name": "M\xfcller"}, "NaN": math.NaN()}
+	refused := func(what string, err error) {
+		t.Helper()
+		if err == nil || !strings.Contains(err.Error(), "can be written as JSON") {
+			t.Errorf("expected %s to be refused, but got %v", what, err)
+		}
+	}
+	steps := make(chan error, len(values))
+	client := server.Client(ticketrail.WithLogger(slog.New(slog.DiscardHandler)),
+		ticketrail.WithHandlerHook(func(ctx context.Context, task *ticketrail.Task, next func(context.Context) error) error {
+			err := next(ctx)
+			if task.Saga != nil {
+				steps <- err
+			}
+			return err
+		}))
+	p := ticketrail.NewParticipant(client, ticketrail.NewMemoryInbox())
+	ticketrail.Step(p, "output", func(_ context.Context, name string, call *ticketrail.Call) (any, error) {
+		refused(name+" as progress", call.Task.ReportProgress(values[name]))
+		return values[name], nil
+	})
+	background(t, p.Run)
+	for name, value := range values {
+		_, err := client.Send(ctx, "body", ticketrail.Message{Body: value})
+		refused(name+" as a body", err)
+		_, err = client.StartSaga(ctx, ticketrail.Start{Definition: "input", ID: name, Input: value})
+		refused(name+" as an input", err)
+		_, err = client.StartSaga(ctx, ticketrail.Start{Definition: "item", ID: name, Input: map[string]any{"items": []any{value}}})
+		refused(name+" as an item", err)
+
+		_, err = client.StartSaga(ctx, ticketrail.Start{Definition: "output", ID: name, Input: name})
+		check(t, err)
+		var failed *ticketrail.TaskError
+		if err := next(ctx, t, steps); !errors.As(err, &failed) || failed.Code() != "OUTPUT" {
+			t.Errorf("expected OUTPUT for %s as a step's output, but got %v", name, err)
+		}
+	}
+
+	notANumber := func(context.Context, any, *ticketrail.Task) (any, error) { return math.NaN(), nil }
+	background(t, func(ctx context.Context) error { return ticketrail.Work(ctx, client, "result", notANumber) })
+	sent, err := client.Send(ctx, "result", ticketrail.Message{})
+	check(t, err)
+	var dead *ticketrail.DeadLetterError
+	if _, err := client.WaitResult(ctx, ticketrail.ByID(sent.ID)); !errors.As(err, &dead) || !strings.Contains(err.Error(), "OUTPUT") {
+		t.Errorf("expected a dead letter with OUTPUT for NaN as a result, but got %v", err)
+	}
+}
+
+// lines is a writer that passes on each line of a log.
+type lines chan string
+
+func (l lines) Write(line []byte) (int, error) {
+	l <- string(line)
+	return len(line), nil
+}
+
+func TestAPlainMessageIsAckedWithoutAResultThatJSONWouldChange(t *testing.T) {
+	ctx, server, _ := start(t, valueDefinitions)
+	values := map[string]any{"no exported field": hidden{7}, "not UTF-8": map[string]any{"total": 5, "name": "M\xfcller"}}
+	logged := make(lines, 64)
+	client := server.Client(ticketrail.WithLogger(slog.New(slog.NewTextHandler(logged, &slog.HandlerOptions{Level: slog.LevelWarn}))))
+	handler := func(_ context.Context, cause string, _ *ticketrail.Task) (any, error) {
+		return ticketrail.Result{Output: values[cause], Commit: ticketrail.Commit{Enqueue: []ticketrail.Enqueue{{Queue: "body"}}}}, nil
+	}
+	background(t, func(ctx context.Context) error { return ticketrail.Work(ctx, client, "result", handler) })
+	for cause := range values {
+		sent, err := client.Send(ctx, "result", ticketrail.Message{Body: cause})
+		check(t, err)
+		if result, err := client.WaitResult(ctx, ticketrail.ByID(sent.ID)); len(result) != 0 || err != nil {
+			t.Errorf("expected an ack without a result, but got %q and %v", result, err)
+		}
+		line := next(ctx, t, logged)
+		if !strings.Contains(line, `acked without its output" message_id=`+sent.ID) || !strings.Contains(line, cause) {
+			t.Errorf("expected a warning that names %s and says %q, but got %s", sent.ID, cause, line)
+		}
+	}
+	if counts, err := client.QueueCounts(ctx, "body"); counts != (ticketrail.Counts{Ready: 2}) || err != nil {
+		t.Errorf("expected the messages of both commits, but got %+v and %v", counts, err)
 	}
 }
