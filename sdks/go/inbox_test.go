@@ -2,6 +2,7 @@ package ticketrail
 
 import (
 	"fmt"
+	"maps"
 	"testing"
 	"time"
 
@@ -33,10 +34,14 @@ func TestEachSagaWithAnIDHasItsOwnKeys(t *testing.T) {
 	same(t, "a late worker of the first", keyOf(100, 0), "shop|order|pay|do|o-1")
 	same(t, "the resent twin of the second", keyOf(300, 200), "shop|order|pay|do@200|o-1")
 	same(t, "a resent saga without a twin", keyOf(900, 201), "shop|order|pay|do@900|o-1")
+	same(t, "one that repeats the last, however old", keyOf(5000, 1), "shop|order|pay|do@900|o-1")
 
 	now := time.Now()
 	inbox = &MemoryInbox{records: map[string]record{"shop|order|pay|do|o-1": {state: stateDone, changedAt: now.Add(-2 * time.Hour)}}}
+	withoutOwner := maps.Clone(inbox.records)
 	same(t, "after a saga without an owner", keyOf(now.UnixMilli(), 0), fmt.Sprintf("shop|order|pay|do@%d|o-1", now.UnixMilli()))
+	inbox = &MemoryInbox{records: withoutOwner}
+	same(t, "the twin of such a saga, however old", keyOf(now.UnixMilli(), 1), "shop|order|pay|do|o-1")
 }
 
 func TestAnUndoWhoseRecordMayHaveBeenPrunedIsInDoubt(t *testing.T) {

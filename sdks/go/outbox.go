@@ -4,7 +4,6 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
-	_ "embed"
 
 	"google.golang.org/protobuf/proto"
 )
@@ -17,24 +16,6 @@ const (
 	// The same as one statement, for a wrapper that prepares each. It takes only the lock that the INSERT takes.
 	requirePreparedSQL = `LOCK TABLE ticketrail_outbox IN ROW EXCLUSIVE MODE`
 )
-
-//go:embed outbox.sql
-var outboxSQL string
-
-// OutboxSchema returns the SQL that creates or upgrades the table of the [Outbox], for your own migrations. It is one statement,
-// which may run any number of times.
-func OutboxSchema() string { return outboxSQL }
-
-// CreateTables creates the tables of the [PostgresInbox] and of the [Outbox], or what they lack. Several programs may call it
-// at once.
-func CreateTables(ctx context.Context, db *sql.DB) error {
-	// A transaction for each, since a running handler may hold a lock on one table and wait for the other.
-	inbox := NewPostgresInbox(db)
-	if err := inbox.CreateTable(ctx); err != nil {
-		return err
-	}
-	return inbox.install(ctx, outboxSQL)
-}
 
 // A Tx is an open transaction of PostgreSQL: a [*sql.Tx], what [Pgx] returns, or a wrapper such as a *sqlx.Tx or GORM's
 // tx.Statement.ConnPool. The outbox first asks the database whether a transaction is open. So a [*sql.DB] is refused.

@@ -3,7 +3,6 @@ package ticketrail
 import (
 	"context"
 	"database/sql"
-	_ "embed"
 	"fmt"
 	"math/rand/v2"
 	"reflect"
@@ -12,9 +11,6 @@ import (
 )
 
 const (
-	// How long it may take to create the tables. The index of a large inbox takes its time.
-	installTime = time.Hour
-
 	pruneEvery = time.Hour
 	// The most rows that one transaction deletes.
 	pruneBatch = 10_000
@@ -36,13 +32,6 @@ const (
 	maxRuns       = 20
 	maxRerunDelay = 250 * time.Millisecond
 )
-
-//go:embed postgres.sql
-var schemaSQL string
-
-// PostgresSchema returns the SQL that creates or upgrades the table of a [PostgresInbox], for your own migrations. It is one
-// statement, which may run any number of times.
-func PostgresSchema() string { return schemaSQL }
 
 // A PostgresInbox is an [Inbox] in the table ticketrail_inbox. Any number of workers can share it, in any language.
 //
@@ -73,15 +62,11 @@ func checkIsolation(level sql.IsolationLevel) error {
 //
 // After a serialization failure, the transaction and its handler run again, up to 20 times within the timeout. Only then does
 // it count as a failure of the message.
+//
+// A handler that takes a lock and then reads needs READ COMMITTED or SERIALIZABLE. At REPEATABLE READ it would read what was there
+// before the lock, so a LOCK TABLE fails the attempt with the code 25001. Row locks and advisory locks are not detected.
 func WithIsolation(level sql.IsolationLevel) WorkerOption {
 	return func(s *workerSettings) { s.isolation = level }
-}
-
-// CreateTable creates the table and its index, unless they exist. Several workers may call it at once.
-func (p *PostgresInbox) CreateTable(ctx context.Context) error { return p.install(ctx, schemaSQL) }
-
-func (p *PostgresInbox) install(ctx context.Context, schema string) error {
-	return p.own(ctx, func(t *transaction) error { return t.exec(installTime, schema) })
 }
 
 // Forget deletes the steps that changed last longer than keep ago, and returns their number. A [Participant] does that by itself

@@ -5,6 +5,7 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	_ "embed"
 	"errors"
 	"fmt"
 	"math"
@@ -39,13 +40,10 @@ const (
 	// A handler may set another search path or role. Its deferred checks run under those, and then the inbox gets its own back.
 	saveSettingsSQL = `SELECT set_config('ticketrail.search_path', current_setting('search_path'), true),
 		set_config('ticketrail.role', current_setting('role'), true)`
-	// RESET ALL empties the saved settings, and then there is nothing to restore.
-	restoreSettingsSQL = `DO $$ BEGIN IF (current_setting('search_path'), current_setting('role')) <>
-		(nullif(current_setting('ticketrail.search_path'), ''), nullif(current_setting('ticketrail.role'), ''))
-		THEN SET CONSTRAINTS ALL IMMEDIATE;
-		PERFORM set_config('role', current_setting('ticketrail.role'), true),
-		set_config('search_path', current_setting('ticketrail.search_path'), true); END IF; END $$`
 )
+
+//go:embed after-handler.sql
+var afterHandlerSQL string
 
 // The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. It lacks 53200 and 53400, since
 // one statement can use up the locks, the memory or the temporary files, and would do so at each attempt.
@@ -153,13 +151,14 @@ func (t *transaction) guarded(ctx context.Context, task *Task, handle func(conte
 	if failure := cmp.Or(err, closed); failure != nil {
 		return failure
 	}
-	return t.restoreSettings()
+	return t.afterHandler()
 }
 
-// restoreSettings runs the handler's deferred checks if it has changed the settings, so an error that is no outage is the handler's.
-func (t *transaction) restoreSettings() (failure error) {
-	outage := t.within(inboxSilence, func() error {
-		err := t.session.exec(t.ctx, restoreSettingsSQL)
+// afterHandler restores the settings. It may run the handler's deferred checks, which wait for their locks, and it refuses a table
+// lock that is younger than the snapshot. So an error that is no outage is the handler's.
+func (t *transaction) afterHandler() (failure error) {
+	outage := t.within(t.lockWait, func() error {
+		err := t.session.exec(t.ctx, afterHandlerSQL)
 		if state := sqlState(err); state != "" && !isOutage(state) {
 			failure, err = err, nil
 		}

@@ -41,7 +41,10 @@ func TestTransactions(t *testing.T) {
 	url := func(database string) string {
 		return strings.Replace(a.pool.Config().ConnString(), "/postgres?", "/"+database+"?", 1)
 	}
-	for _, query := range []string{"CREATE DATABASE second", "CREATE TABLE counters (id text PRIMARY KEY, count int)"} {
+	for _, query := range []string{
+		"CREATE DATABASE second", "CREATE TABLE counters (id text PRIMARY KEY, count int)",
+		"CREATE SCHEMA tenant; CREATE TABLE tenant.ticketrail_inbox (LIKE ticketrail_inbox INCLUDING ALL)",
+	} {
 		_, err := a.db.ExecContext(a.ctx, query)
 		check(t, err)
 	}
@@ -65,12 +68,16 @@ func TestTransactions(t *testing.T) {
 				t.Run("savepoints", c.testSavepoints)
 				t.Run("second-database", c.testSecondDatabase)
 				t.Run("ended", c.testEnded)
-				t.Run("reset-all", c.testResetAll)
+				t.Run("table-lock", c.testTableLock)
 				t.Run("outage", c.testOutage)
 			})
 		})
 	}
 	running.Wait()
+	oneConnection := openLayers(t, strings.Replace(url("postgres"), "pool_max_conns=16", "pool_max_conns=1", 1))
+	for _, name := range []string{"sql", "pgx"} {
+		t.Run(name+"-search-path", column{application: a, layer: oneConnection[name], name: name, ids: new(atomic.Int64)}.testSearchPath)
+	}
 	withGorm := column{application: a, layer: layers["gorm"], name: "gorm", ids: new(atomic.Int64)}
 	t.Run("gorm-options", withGorm.testGormOptions)
 	t.Run("gorm-sessions", withGorm.testGormSessions)
@@ -292,25 +299,50 @@ func (c column) testEnded(t *testing.T) {
 	}
 }
 
-func (c column) testResetAll(t *testing.T) {
-	c.inHandlers(t, c.sendAnd("RESET ALL"), "", 1)
+// The inbox's statements have taken the snapshot before the handler can lock a table.
+func (c column) testTableLock(t *testing.T) {
+	lock := c.sendAnd("LOCK TABLE effects IN SHARE MODE")
+	c.inHandlers(t, lock, "use READ COMMITTED or SERIALIZABLE (SQLSTATE 25001)", 0)
+	c.inHandlers(t, lock, "", 1, ticketrail.WithIsolation(sql.LevelReadCommitted))
+	c.inHandlers(t, lock, "", 1, ticketrail.WithIsolation(sql.LevelSerializable))
+}
+
+// One connection serves all handlers, so each gets what the one before has left.
+func (c column) testSearchPath(t *testing.T) {
+	for _, query := range []string{
+		"SET LOCAL search_path = tenant", "SET search_path = tenant", "RESET ALL", "RESET ALL; SET LOCAL search_path = tenant",
+		"RESET ALL; SET search_path = tenant", "SELECT 1",
+	} {
+		c.inHandlers(t, c.sendAnd(query), "", 1)
+		var strays int
+		if check(t, c.db.QueryRowContext(c.ctx, "SELECT count(*) FROM tenant.ticketrail_inbox").Scan(&strays)); strays != 0 {
+			t.Fatalf("expected no record in the tenant's inbox after %s, but it has %d", query, strays)
+		}
+	}
 }
 
 func (c column) testOutage(t *testing.T) {
 	c.inHandlers(t, c.sendAnd("SELECT pg_terminate_backend(pg_backend_pid())"), "outage", 0)
 }
 
-// GORM ignores the options of a nested transaction, so the level is that of the worker.
+// GORM ignores the options of a nested transaction, also in one of its own. So the level is that of the worker.
 func (c column) testGormOptions(t *testing.T) {
+	options := &sql.TxOptions{Isolation: sql.LevelSerializable, ReadOnly: true}
+	for _, session := range []gorm.Session{{}, {DisableNestedTransaction: true}} {
+		check(t, c.orm.Session(&session).Transaction(func(outer *gorm.DB) error {
+			return outer.Transaction(func(inner *gorm.DB) error {
+				return inner.Exec(hasLevel("read committed") + "; DELETE FROM effects").Error
+			}, options)
+		}))
+	}
 	nestedAt := func(level string) routine {
 		return func(ctx context.Context, id string, tx txn) error {
-			return tx.orm.Transaction(func(inner *gorm.DB) error {
-				return c.sendAnd(hasLevel(level))(ctx, id, ofGorm(inner))
-			}, &sql.TxOptions{Isolation: sql.LevelSerializable, ReadOnly: true})
+			return tx.orm.Transaction(func(inner *gorm.DB) error { return c.sendAnd(hasLevel(level))(ctx, id, ofGorm(inner)) }, options)
 		}
 	}
 	c.inHandlers(t, nestedAt("repeatable read"), "", 1)
 	c.inHandlers(t, nestedAt("serializable"), "", 1, ticketrail.WithIsolation(sql.LevelSerializable))
+	c.inHandlers(t, func(_ context.Context, _ string, tx txn) error { return tx.orm.Begin(options).Error }, "invalid transaction", 0)
 }
 
 // Writes stay in the handler's transaction with prepared statements, and with the transaction that GORM puts around each of them.

@@ -48,6 +48,12 @@ func TestTheOutboxIsThatOfTheRustSDK(t *testing.T) {
 	}
 }
 
+func TestTheStatementAfterAHandlerIsThatOfTheRustSDK(t *testing.T) {
+	if read(t, "sdks/go/after-handler.sql") != read(t, "crates/client/src/saga/inbox/after-handler.sql") {
+		t.Error("expected sdks/go/after-handler.sql to be a copy of the Rust SDK's, but they differ")
+	}
+}
+
 func TestTheVersionIsThatOfTheWorkspace(t *testing.T) {
 	if !strings.Contains(read(t, "Cargo.toml"), "\nversion = \""+ticketrail.Version+"\"\n") {
 		t.Errorf("expected the version of Cargo.toml, but the SDK has %s", ticketrail.Version)
