@@ -107,6 +107,15 @@ def test_what_json_would_change_is_refused(mapper: str, value: object, dead_addr
     assert (progress.verdict, progress.progress) == ("retry", None)
 
 
+@pytest.mark.parametrize("text", ["NaN", "-Infinity"])
+def test_a_decimal_that_is_not_finite_is_a_string_like_any_other(text: str) -> None:
+    body, _ = _bodies.encode({"v": Decimal(text)})
+    assert body.decode() == f'{{"v":"{text}"}}'
+    assert str(_bodies.decoder(MAPPERS["dataclass"](Decimal))(body, "").v) == text
+    with pytest.raises(ValueError, match="finite number"):
+        _bodies.decoder(MAPPERS["Pydantic"](Decimal))(body, "")
+
+
 def test_each_field_of_a_model_has_its_own_type() -> None:
     class Line(pydantic.BaseModel):
         net: Decimal = pydantic.Field(alias="netPrice")

@@ -18,7 +18,7 @@ from decimal import Decimal
 from typing import Any, Protocol
 from uuid import UUID
 
-from . import _digits
+from . import _digits, _models
 from ._digits import Fraction
 
 # Takes a body and its content type.
@@ -141,7 +141,7 @@ def _json_decoder(kind: Any, spelling: str) -> Decoder:
     if kind is str:
         return _text
     if hasattr(kind, "model_validate_json"):
-        return lambda body, _: _digits.load_model(kind, body)
+        return lambda body, _: _models.load(kind, body)
     known: dict[Any, _Check] = {}
     check = _compile(kind, known)
     parse = _digits.parse if Decimal in known else json.loads
@@ -191,7 +191,7 @@ def _compile(kind: Any, known: dict[Any, _Check]) -> _Check:
         return lambda value, path: {key(k, path): entry(v, f"{path}.{k}") for k, v in _expect(value, path, dict).items()}
     if hasattr(kind, "model_validate_json"):
         known[Decimal] = _decimal
-        return lambda value, _: _digits.with_exact_numbers(kind.model_validate_json(json.dumps(value)), value)
+        return lambda value, _: _models.load_parsed(kind, value)
     if isinstance(kind, type) and (dataclasses.is_dataclass(kind) or hasattr(kind, "__required_keys__")):
         return known.get(kind) or _compile_object(kind, known)
     raise TypeError(f"expected a type that a body can be decoded as, such as a dataclass, dict, str or bytes, but got {kind!r}")

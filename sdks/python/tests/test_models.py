@@ -1,0 +1,151 @@
+"""A Pydantic model is validated once, and its validators and constraints see exact numbers."""
+
+from collections import deque
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import date
+from decimal import Decimal
+from typing import Annotated, Any, Literal, NamedTuple
+from uuid import UUID
+
+import pydantic
+import pytest
+from pydantic import AfterValidator, AliasChoices, AliasPath, BaseModel, BeforeValidator, Field, PlainValidator, WrapValidator
+from typing_extensions import TypedDict
+
+from ticketrail_client import _bodies
+
+LONG = "1.234567890123456789"
+EXACT, DOUBLE = Decimal(LONG), float(LONG)
+
+
+def read(kind: Any, text: str) -> Any:
+    """`#` stands for the long fraction."""
+    return _bodies.decoder(kind)(text.replace("#", LONG).encode(), "")
+
+
+class Pair(NamedTuple):
+    exact: Decimal
+    double: float
+
+
+@dataclass
+class Line:
+    net: Decimal
+
+
+class Entry(TypedDict):
+    type: Decimal
+
+
+class Tree(BaseModel):
+    default: Decimal
+    children: "list[Tree]" = []
+
+
+class Priced(BaseModel):
+    kind: Literal["priced"]
+    value: Decimal
+
+
+class Measured(BaseModel):
+    kind: Literal["measured"]
+    value: Any
+
+
+class Extras(BaseModel, extra="allow"):
+    __pydantic_extra__: dict[str, Decimal]
+    share: float
+
+
+TAGGED = '[{"kind":"priced","value":#},{"kind":"measured","value":#}]'
+# The field's type, its JSON, and what is read.
+FIELDS: dict[str, tuple[Any, str, Any]] = {
+    "negated": (Annotated[Decimal, AfterValidator(lambda number: -number)], "#", -EXACT),
+    "abs": (Annotated[Decimal, AfterValidator(abs)], "-#", EXACT),
+    "gt": (Annotated[Decimal, Field(gt=1)], "1.000000000000000001", Decimal("1.000000000000000001")),
+    "max-digits": (Annotated[Decimal, Field(max_digits=18, decimal_places=2)], "9" * 16 + ".99", Decimal("9" * 16 + ".99")),
+    "beyond-a-double": (Decimal, "1e999", Decimal("1e999")),
+    "optional": (Decimal | None, "#", EXACT),
+    "or-float": (Decimal | float, "#", DOUBLE),
+    "or-integer": (int | Decimal, "#", EXACT),
+    "integer-or-float": (int | float, "1.0000000000000000001", 1.0),
+    "converted-before": (Annotated[Decimal, BeforeValidator(lambda number: Decimal(str(number)))], "#", EXACT),
+    "converted-alone": (Annotated[Decimal, PlainValidator(lambda number: Decimal(str(number)))], "#", EXACT),
+    "tuple": (tuple[float, Decimal], "[#,#]", (DOUBLE, EXACT)),
+    "long-tuple": (tuple[Decimal, ...], "[#,#]", (EXACT, EXACT)),
+    "sequence": (Sequence[Decimal], "[#]", [EXACT]),
+    "set": (frozenset[Decimal], "[#]", frozenset([EXACT])),
+    "dict": (dict[str, list[Decimal]], '{"a":[#]}', {"a": [EXACT]}),
+    "NamedTuple": (Pair, "[#,#]", Pair(EXACT, DOUBLE)),
+    "dataclass": (Line, '{"net":#}', Line(EXACT)),
+    "TypedDict": (Entry, '{"type":#}', {"type": EXACT}),
+    "root": (pydantic.RootModel[list[Decimal]], "[#]", pydantic.RootModel[list[Decimal]]([EXACT])),
+    "recursive": (Tree, '{"default":#,"children":[{"default":#}]}', Tree(default=EXACT, children=[Tree(default=EXACT)])),
+    "extras": (Extras, '{"share":#,"tax":#}', Extras(share=DOUBLE, tax=EXACT)),
+    "tagged": (
+        list[Annotated[Priced | Measured, Field(discriminator="kind")]],
+        TAGGED,
+        [Priced(kind="priced", value=EXACT), Measured(kind="measured", value=DOUBLE)],
+    ),
+    "aliases": (
+        pydantic.create_model("Aliased", a=(Decimal, Field(validation_alias=AliasChoices("b", AliasPath("c", -1))))),
+        '{"c":[1,#]}',
+        f"Aliased(a={EXACT!r})",
+    ),
+}
+LAX_FIELDS: dict[str, tuple[Any, str, Any]] = {
+    "or-string": (str | Decimal, "#", EXACT),
+    "rounded-before": (Annotated[Decimal, BeforeValidator(lambda number: round(number, 2))], "#", Decimal("1.23")),
+    "passed-on-before": (Annotated[Decimal, BeforeValidator(lambda number: number)], "#", EXACT),
+    "wrapped": (Annotated[Decimal, WrapValidator(lambda number, inner: -inner(number))], "#", -EXACT),
+    "deque": (deque[Decimal], "[#]", deque([EXACT])),
+    "untagged": (list[Priced | Measured], TAGGED, FIELDS["tagged"][2]),
+    "integer": (Annotated[int, AfterValidator(abs)], "-9007199254740993.0", 2**53 + 1),
+}
+
+
+@pytest.mark.parametrize(("row", "strict"), [*((row, True) for row in FIELDS), *((row, False) for row in FIELDS | LAX_FIELDS)])
+def test_a_field_gets_what_its_type_says(row: str, strict: bool) -> None:
+    kind, text, expected = (FIELDS | LAX_FIELDS)[row]
+    model = pydantic.create_model("Holder", v=(kind, ...), __config__={"strict": strict})
+    for holder in (model, model | None):
+        assert repr(read(holder, f'{{"v":{text}}}').v) == (expected if isinstance(expected, str) else repr(expected))
+
+
+def test_a_model_is_validated_once_and_as_json() -> None:
+    runs = []
+
+    class Payment(BaseModel, defer_build=True):
+        amount: Decimal
+        fee: Decimal
+        due: date = Field(strict=True)
+        id: UUID | str
+
+        @pydantic.model_validator(mode="after")
+        def subtract_fee(self) -> "Payment":
+            runs.append(self.amount)
+            self.amount -= self.fee
+            return self
+
+    payment = read(Payment, f'{{"amount":#,"fee":0.5,"due":"2030-01-01","id":"{UUID(int=1)}"}}')
+    assert (payment.amount, payment.id, runs) == (EXACT - Decimal("0.5"), UUID(int=1), [EXACT])
+
+
+def test_a_validator_may_move_a_number() -> None:
+    class Payment(BaseModel):
+        amount: Decimal
+        extra: dict[str, Any]
+
+        @pydantic.model_validator(mode="before")
+        @classmethod
+        def unwrap(cls, given: dict[str, Any]) -> dict[str, Any]:
+            return {**given, "amount": given["legacy"]["total"]}
+
+    payment = read(Payment, '{"legacy":{"total":#},"extra":{"share":#}}')
+    assert (payment.amount, type(payment.extra["share"])) == (EXACT, float)
+
+
+def test_a_constraint_refuses_digits_that_a_double_lacks() -> None:
+    with pytest.raises(ValueError, match="less than or equal to 1"):
+        read(pydantic.create_model("Holder", v=(Decimal, Field(le=1))), '{"v":1.000000000000000001}')
