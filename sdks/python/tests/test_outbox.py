@@ -11,6 +11,7 @@ import pytest
 
 from support import ROOT, column, stats
 from ticketrail_client import AsyncClient, Client, Commit, Outbox, OutboxRow, RefusedError, _pb, schema
+from ticketrail_client._sql_transaction import AFTER_HANDLER
 from ticketrail_client.postgres import install
 from ticketrail_client.testing import Server
 
@@ -28,6 +29,7 @@ class Recorder:
 def test_the_schema_is_that_of_the_relay() -> None:
     assert (ROOT / "crates/client/src/outbox/schema.sql").read_bytes() == schema.OUTBOX.encode()
     assert (ROOT / "crates/client/src/saga/inbox/postgres.sql").read_bytes() == schema.INBOX.encode()
+    assert (ROOT / "crates/client/src/saga/inbox/after-handler.sql").read_bytes() == AFTER_HANDLER.encode()
 
 
 def test_programs_can_install_at_the_same_time(postgres: str, name: str) -> None:

@@ -8,7 +8,9 @@ import psycopg
 import pytest
 
 from support import column
-from ticketrail_client import Client, DependencyUnavailableError, _causes, _inbox, _io
+from ticketrail_client import Client, DependencyUnavailableError, RetryError, _causes, _inbox, _io, schema
+from ticketrail_client._sql_transaction import resolved
+from ticketrail_client.postgres import PostgresInbox, install
 from ticketrail_client.testing import Server
 from transactions import Psycopg, first_attempt
 
@@ -45,7 +47,7 @@ def test_the_isolation_level_is_kept(server: Server, name: str, stack: Psycopg, 
             )
             stack.run(db, "INSERT INTO effects VALUES ('fails at the commit')")
 
-    stack.choose_serializable()
+    stack.choose("serializable")
     with stack.transaction() as db:
         stack.run(db, "INSERT INTO effects VALUES ('first')")
         stack.outbox(db).queue("mail").send(1, group=stack.run(db, "SHOW transaction_isolation"))
@@ -60,7 +62,7 @@ def test_the_inbox_itself_reads_committed(stack: Psycopg) -> None:
             await db.change("key", _inbox.end_undo)
             return (await db.run("SHOW transaction_isolation"))[0]
 
-    stack.choose_serializable()
+    stack.choose("serializable")
     inbox: Any = stack.inbox()
     assert [_io.drive(level(each)) for each in (False, True)] == ["read committed", "serializable"]
 
@@ -148,3 +150,60 @@ def test_no_row_outlives_an_ended_transaction(server: Server, name: str, stack: 
         work(None, db)
         raise RuntimeError("rolls back")
     assert column(stack.url, GROUPS) == []
+
+
+@pytest.mark.parametrize(
+    "sql", ["SET LOCAL search_path = tenant", "SET search_path = tenant", "RESET ALL; SET search_path = tenant"]
+)
+def test_a_handlers_search_path_ends_with_it(server: Server, name: str, stack: Psycopg, sql: str) -> None:
+    paths = []
+
+    def work(body: object, db: Any) -> None:
+        paths.append(stack.run(db, "SHOW search_path"))
+        for statement in sql.split("; "):
+            stack.run(db, statement)
+
+    async def next_path() -> str:
+        async with inbox._begin(60, False) as db:
+            return (await db.run("SHOW search_path"))[0]
+
+    async def handle() -> Any:
+        async with inbox._begin(60, False, for_handler=True) as db:
+            await db.guarded(lambda: resolved(work(None, db.db)))
+
+    with psycopg.connect(stack.url) as other:
+        other.execute(f"CREATE SCHEMA tenant; SET LOCAL search_path = tenant; {schema.INBOX}")
+    try:
+        inbox: Any = stack.inbox()
+        # On one thread, so that both use the same connection.
+        _io.drive(handle())
+        assert _io.drive(next_path()) == paths[0]
+        assert first_attempt(server, name, inbox, "marker", work) is None
+        assert column(stack.url, f"SELECT state FROM ticketrail_inbox WHERE key LIKE '%{name}%'") == ["done"]
+        assert column(stack.url, "SELECT key FROM tenant.ticketrail_inbox") == []
+    finally:
+        with psycopg.connect(stack.url) as other:
+            other.execute("DROP SCHEMA tenant CASCADE")
+
+
+def test_a_table_lock_is_refused_at_repeatable_read(server: Server, name: str, stack: Psycopg) -> None:
+    def attempt(queue: str, sql: str) -> Any:
+        return first_attempt(server, name + queue, inbox, "marker", lambda _, db: stack.run(db, sql))
+
+    stack.choose("repeatable read")
+    inbox = stack.inbox()
+    error = attempt("a", "LOCK TABLE effects")
+    assert (type(error), error.code) == (RetryError, "25001")
+    assert "expected no LOCK TABLE" in error.text and "pg_locks" not in error.text
+    assert attempt("b", "TRUNCATE effects") is None
+
+
+def test_an_install_logs_that_it_has_left_a_busy_table(rail_database_url: str, caplog: pytest.LogCaptureFixture) -> None:
+    impatient = psycopg.conninfo.make_conninfo(rail_database_url, options="-c lock_timeout=10")
+    with psycopg.connect(rail_database_url) as writer, contextlib.closing(PostgresInbox(impatient)) as inbox:
+        writer.execute("DROP INDEX ticketrail_inbox_age")
+        writer.commit()
+        writer.execute("DELETE FROM ticketrail_inbox")
+        install(impatient)
+        inbox.create_table()
+    assert caplog.text.count("ticketrail_inbox is pruned without an index") == 2

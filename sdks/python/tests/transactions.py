@@ -23,8 +23,8 @@ class Psycopg:
         self.url, self.client, self.closing = url, client, closing
         self.options = "-c statement_timeout=77s"
 
-    def choose_serializable(self) -> None:
-        self.options += " -c default_transaction_isolation=serializable"
+    def choose(self, level: str) -> None:
+        self.options += " -c default_transaction_isolation=" + level.replace(" ", r"\ ")
 
     def inbox(self) -> Inbox:
         conninfo = psycopg.conninfo.make_conninfo(self.url, options=self.options)

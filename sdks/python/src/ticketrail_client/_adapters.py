@@ -120,8 +120,10 @@ def counting_test_transaction() -> Iterator[None]:
 
 def is_open_in_django(connection: Any) -> bool:
     if connection.in_atomic_block:
+        # A TestCase's block stands for that of a request or an inbox, if production would have one.
+        counts_test = connection.settings_dict["ATOMIC_REQUESTS"] or _in_run_handler.get()
         # `commit_on_exit` is false if autocommit was off before the outermost block.
-        return _dual_write.is_in_atomic(connection) or _in_run_handler.get() or not connection.commit_on_exit
+        return _dual_write.is_in_atomic(connection) or counts_test or not connection.commit_on_exit
     return not connection.get_autocommit()
 
 

@@ -16,6 +16,7 @@ from ._bodies import Codec
 from ._errors import RetryError, TaskError
 from ._handler import Handler, Result
 from ._inbox import LONGEST_KEPT, Change, Inbox, Record
+from ._notices import logging_warnings
 from ._sql_transaction import Transaction
 
 KEEP_MARKERS = timedelta(days=30)
@@ -79,7 +80,8 @@ class SqlInbox(Inbox):
         self._require_support(is_async)
         try:
             async with self._begin(_IDLE, is_async) as db:
-                return await db.run(sql, values, limit=3_600)
+                with logging_warnings(db.raw):
+                    return await db.run(sql, values, limit=3_600)
         except TaskError as error:
             raise error.__cause__ or error from None
 

@@ -10,6 +10,7 @@ import socket
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from datetime import datetime, timedelta, timezone
 from functools import partial
+from importlib import resources
 from time import monotonic
 from typing import Any
 
@@ -46,11 +47,7 @@ _CLOSE_GUARD = "CLOSE ticketrail_guard"
 # A handler may set another search path or role. Its deferred checks run under those, and then the inbox gets its own back.
 _SAVE_SETTINGS = """SELECT set_config('ticketrail.search_path', current_setting('search_path'), true),
     set_config('ticketrail.role', current_setting('role'), true)"""
-_RESTORE_SETTINGS = """DO $$ BEGIN IF (current_setting('search_path'), current_setting('role')) <>
-    (nullif(current_setting('ticketrail.search_path'), ''), nullif(current_setting('ticketrail.role'), ''))
-    THEN SET CONSTRAINTS ALL IMMEDIATE;
-    PERFORM set_config('role', current_setting('ticketrail.role'), true),
-    set_config('search_path', current_setting('ticketrail.search_path'), true); END IF; END $$"""
+AFTER_HANDLER = resources.files(__package__).joinpath("after-handler.sql").read_text(encoding="utf-8")
 # The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. It lacks 53200 and 53400, since one
 # statement can use up the locks, the memory or the temporary files, and would do so at each attempt.
 _OUTAGES = ("080", "25006", "530", "531", "533", "57P", "58", "XX")
@@ -188,7 +185,7 @@ class Transaction(abc.ABC):
         self.require_nothing_discarded()
         with self._as_handler():
             await resolved(self.flush())
-            await self.execute(_RESTORE_SETTINGS, None)
+        await self._check_handlers_work(partial(self.execute, AFTER_HANDLER, None), self._lock_wait)
         return result
 
     @contextlib.contextmanager
@@ -212,12 +209,16 @@ class Transaction(abc.ABC):
             watchdog.cancel()
 
     async def commit(self, action: Callable[[], object]) -> None:
+        await self._check_handlers_work(action, SILENCE)
+
+    async def _check_handlers_work(self, action: Callable[[], object], limit: float) -> None:
+        """For a statement that finds what the handler has done wrong, such as breaking a deferred constraint."""
         try:
-            await self.attempt(action)
+            await self.attempt(action, limit=limit)
         except TaskError as error:
-            # A deferred constraint is checked only now, and it is the handler that has broken it.
             if not self.met_outage and (state := self.sqlstate(error.__cause__)):
-                raise RetryError(state, str(error.__cause__)) from error.__cause__
+                # The driver's text, to which SQLAlchemy would add the whole statement.
+                raise RetryError(state, str(_causes.with_sqlstate(error, state) or error.__cause__)) from error.__cause__
             raise
 
     async def roll_back(self, action: Callable[[], object], *, limit: float = 1) -> None:

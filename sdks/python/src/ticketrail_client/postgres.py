@@ -14,6 +14,7 @@ from typing import Any
 
 from . import _io, schema
 from ._errors import TaskError
+from ._notices import logging_warnings
 from ._sql_inbox import KEEP_MARKERS, SqlInbox
 from ._sql_transaction import READ_COMMITTED, SILENCE, Transaction, outage, resolved
 
@@ -36,7 +37,7 @@ _PoolKey = tuple[int, asyncio.AbstractEventLoop | None]
 def install(conninfo: str = "") -> None:
     """Creates, upgrades or repairs the outbox and the inbox. `conninfo` is as for `psql`. It raises psycopg's errors."""
     # A transaction for each, since a running handler may hold a lock on one table and wait for the other.
-    with psycopg.connect(conninfo, autocommit=True) as connection:
+    with psycopg.connect(conninfo, autocommit=True) as connection, logging_warnings(connection):
         connection.execute(schema.INBOX)
         connection.execute(schema.OUTBOX)
 

@@ -3,6 +3,7 @@ import logging
 from collections.abc import Callable, Iterator
 from typing import Any
 
+import psycopg
 import pytest
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
@@ -10,10 +11,10 @@ from django.core.management import call_command
 from django.db import IntegrityError, OperationalError, ProgrammingError, close_old_connections, connection, transaction
 
 from shop.models import LedgerEntry, Order
-from support import ROOT, stats, until
+from support import ROOT, column, stats, until
 from ticketrail_client import AsyncClient, Call, Hook, Outgoing, PermanentError, RetryError, Task, _dual_write, schema
 from ticketrail_client.django import DjangoInbox, get_client, outbox
-from ticketrail_client.django.testing import running_server
+from ticketrail_client.django.testing import _url, running_server
 from ticketrail_client.testing import Server, run_handler
 
 
@@ -60,6 +61,15 @@ def test_the_transaction_of_a_test_is_no_atomic_block(django_assert_num_queries:
 
 
 @pytest.mark.django_db
+def test_the_transaction_of_a_test_counts_with_atomic_requests(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(connection.settings_dict, "ATOMIC_REQUESTS", True)
+    outbox().queue("mail").send(1, group="from a view")
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT count(*) FROM ticketrail_outbox WHERE aggregate = 'from a view'")
+        assert cursor.fetchone() == (1,)
+
+
+@pytest.mark.django_db
 def test_the_transaction_of_a_test_counts_in_run_handler() -> None:
     def handle(body: object) -> None:
         outbox().queue("mail").send(body)
@@ -97,6 +107,28 @@ def test_migrate_upgrades_the_tables_of_a_release(transactional_db: None) -> Non
             assert cursor.fetchone() == (1, True, True)
     finally:
         runs("RESET search_path; DROP SCHEMA released CASCADE")()
+
+
+def test_migrate_hides_no_table_that_is_later_in_the_search_path(transactional_db: None) -> None:
+    call_command("migrate", "ticketrail", "0001")
+    runs("CREATE SCHEMA app; SET search_path = app, public")()
+    try:
+        call_command("migrate", "ticketrail")
+        assert column(_url(connection), "SELECT tablename FROM pg_tables WHERE schemaname = 'app'") == []
+    finally:
+        runs("RESET search_path; DROP SCHEMA app CASCADE")()
+
+
+def test_migrate_logs_that_it_has_left_a_busy_table(transactional_db: None, caplog: pytest.LogCaptureFixture) -> None:
+    call_command("migrate", "ticketrail", "0001")
+    runs("DROP INDEX ticketrail_inbox_age; SET lock_timeout = 10")()
+    try:
+        with psycopg.connect(_url(connection)) as writer:
+            writer.execute("DELETE FROM ticketrail_inbox")
+            call_command("migrate", "ticketrail")
+    finally:
+        runs(f"RESET lock_timeout; {schema.INBOX}")()
+    assert "ticketrail_inbox is pruned without an index" in caplog.text
 
 
 def test_the_orm_commits_with_the_marker(node: Server, caplog: pytest.LogCaptureFixture) -> None:

@@ -9,7 +9,9 @@ from typing import Any
 import pytest
 from django.core.handlers.base import BaseHandler
 from django.db import connection, connections, transaction
-from sqlalchemy import create_engine, event, text
+from django.db.backends.signals import connection_created
+from django.http import HttpRequest
+from sqlalchemy import create_engine, event, exc, text
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import Session, sessionmaker
 
@@ -19,6 +21,8 @@ from test_transactions import (  # noqa: F401
     EFFECTS,
     GROUPS,
     each_place,
+    test_a_handlers_search_path_ends_with_it,
+    test_a_table_lock_is_refused_at_repeatable_read,
     test_a_timeout_is_kept,
     test_no_row_outlives_an_ended_transaction,
     test_nothing_is_written_in_a_read_only_transaction,
@@ -52,8 +56,8 @@ class Django(Psycopg):
         connection.settings_dict["OPTIONS"].update(options)
         connection.close()
 
-    def choose_serializable(self) -> None:
-        self._set(isolation_level=connection.Database.IsolationLevel.SERIALIZABLE)
+    def choose(self, level: str) -> None:
+        self._set(isolation_level=connection.Database.IsolationLevel[level.upper().replace(" ", "_")])
 
     def inbox(self) -> Inbox:
         return DjangoInbox()
@@ -87,8 +91,8 @@ class SQLAlchemy(Psycopg):
         super().__init__(url, client, closing)
         self.engine_url = url.replace("postgresql:", f"postgresql+{driver}:")
 
-    def choose_serializable(self) -> None:
-        self.level = "SERIALIZABLE"
+    def choose(self, level: str) -> None:
+        self.level = level.upper()
 
     def inbox(self) -> Inbox:
         return SQLAlchemyInbox(sessionmaker(self.engine))
@@ -185,7 +189,7 @@ def test_the_innermost_block_must_be_of_the_outboxs_database(stack: Django) -> N
 @only_django
 @pytest.mark.parametrize("order", [("default", "billing"), ("billing", "default")])
 def test_atomic_requests_work_in_any_order(stack: Django, monkeypatch: pytest.MonkeyPatch, order: tuple[str, str]) -> None:
-    def view(fails: bool) -> None:
+    def view(request: HttpRequest, fails: bool) -> None:
         send(f"fails: {fails}")
         with block("billing"), pytest.raises(RuntimeError, match="but it is of 'billing'"):
             send("in a block of the view")
@@ -196,10 +200,59 @@ def test_atomic_requests_work_in_any_order(stack: Django, monkeypatch: pytest.Mo
         monkeypatch.setitem(connections[alias].settings_dict, "ATOMIC_REQUESTS", True)
     monkeypatch.setattr(connections, "settings", {alias: connections[alias].settings_dict for alias in order})
     atomic_view = BaseHandler().make_view_atomic(view)
-    atomic_view(fails=False)
+    atomic_view(HttpRequest(), fails=False)
     with pytest.raises(KeyError):
-        atomic_view(fails=True)
+        atomic_view(HttpRequest(), fails=True)
     assert column(stack.url, GROUPS) == ["fails: False"]
+
+
+@only_django
+def test_atomic_requests_excuse_no_block_outside_a_request(stack: Django, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(connections["billing"].settings_dict, "ATOMIC_REQUESTS", True)
+    with block("default"):
+        with block("billing"), pytest.raises(RuntimeError, match="but it is of 'billing'"):
+            send("in a block")
+        with pytest.raises(RuntimeError, match="but it is of 'billing'"):
+            transaction.atomic("billing")(send)("in a decorated function")
+    assert column(stack.url, GROUPS) == []
+
+
+@only_django
+def test_the_inbox_removes_only_its_own_execute_wrapper(stack: Django) -> None:
+    def theirs(execute: Any, *arguments: object) -> object:
+        return execute(*arguments)
+
+    def install(connection: Any, **_: object) -> None:
+        if connection is billing:
+            connection.execute_wrappers.append(theirs)
+
+    async def handle() -> None:
+        async with DjangoInbox()._begin(60, False, for_handler=True):
+            LedgerEntry.objects.using("billing").count()
+
+    billing = connections["billing"]
+    billing.close()
+    stack.closing.callback(billing.execute_wrappers.clear)
+    connection_created.connect(install)
+    stack.closing.callback(connection_created.disconnect, install)
+    _io.drive(handle())
+    assert billing.execute_wrappers == [theirs]
+
+
+@only_sqlalchemy
+def test_a_call_after_a_sessions_block_is_in_its_next_transaction(stack: SQLAlchemy) -> None:
+    def outbox_after_block(**options: bool) -> tuple[Session, Outbox]:
+        with sessionmaker(stack.engine, **options).begin() as db:
+            return db, stack.outbox(db)
+
+    db, kept = outbox_after_block()
+    for end in (db.rollback, db.commit):
+        kept.queue("mail").send(1, group=end.__name__)
+        end()
+    for option in ("close_resets_only", "autobegin"):
+        with pytest.raises(exc.InvalidRequestError):
+            outbox_after_block(**{option: False})[1].queue("mail").send(1, group=option)
+    assert column(stack.url, GROUPS) == ["commit"]
 
 
 @only_django
@@ -227,7 +280,7 @@ def test_an_execute_wrapper_may_run_a_query_first(stack: Django) -> None:
         context["cursor"].cursor.execute("SELECT 1")
         return execute(sql, params, many, context)
 
-    stack.choose_serializable()
+    stack.choose("serializable")
     with connection.execute_wrapper(query_first):
         assert _io.drive(levels(DjangoInbox())) == ["read committed", "serializable"]
 

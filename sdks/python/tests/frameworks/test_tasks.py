@@ -15,6 +15,8 @@ from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.core.handlers.base import BaseHandler
 from django.db import connection, connections, transaction
+from django.db.models.signals import post_delete, post_save
+from django.http import HttpRequest
 from django.utils import timezone
 
 from shop.models import LedgerEntry
@@ -118,24 +120,63 @@ def test_a_task_follows_only_the_outboxs_database(
     node: Server, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(_databases, "_warned_of_tasks", set())
+    refused = functools.partial(pytest.raises, RuntimeError, match="but it is of 'billing'")
+
+    def after_ours() -> None:
+        note.enqueue("after ours")
+        with transaction.atomic("billing"), refused():
+            note.enqueue("in a block of the callback")
+
     with transaction.atomic(), transaction.atomic("billing"):
-        with pytest.raises(RuntimeError, match="but it is of 'billing'"):
-            note.enqueue("refused")
+        with refused():
+            note.enqueue("theirs is the innermost")
         with transaction.atomic():
             note.enqueue("ours is the innermost")
         transaction.set_rollback(True, "billing")
-    assert "a task is enqueued" not in caplog.text
     with transaction.atomic("billing"):
-        note.enqueue("warned")
         with transaction.atomic():
-            transaction.on_commit(functools.partial(note.enqueue, "after ours"))
+            transaction.on_commit(after_ours)
+            transaction.on_commit(after_ours)
+        with refused():
+            note.enqueue("only theirs is open")
+        transaction.on_commit(functools.partial(note.enqueue, "after theirs"), "billing")
+    assert "a task is enqueued" not in caplog.text
+    assert kinds_after(node, minutes=1) == ["after ours", "after ours", "after theirs", "ours is the innermost"]
+
+
+@pytest.mark.django_db(transaction=True, databases="__all__")
+def test_the_blocks_that_django_opens_do_not_count(
+    node: Server, request: pytest.FixtureRequest, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def receive(instance: LedgerEntry, using: str, **_: object) -> None:
+        if using == "billing":
+            note.enqueue(instance.kind)
+
+    def write(kind: str) -> None:
+        entries.get_or_create(kind=kind)
+        entries.update_or_create(kind=kind, defaults={"kind": kind})
+        entries.filter(kind=kind).delete()
+
+    monkeypatch.setattr(_databases, "_warned_of_tasks", set())
+    entries = LedgerEntry.objects.using("billing")
+    for signal in (post_save, post_delete):
+        signal.connect(receive, LedgerEntry)
+        request.addfinalizer(functools.partial(signal.disconnect, receive, LedgerEntry))
+    for kind in ("kept", "rolled back"):
+        with transaction.atomic():
+            write(kind)
+            transaction.set_rollback(kind == "rolled back")
+    with pytest.raises(RuntimeError, match="but it is of 'billing'"), transaction.atomic(), transaction.atomic("billing"):
+        write("in a block of the program")
+    assert "a task is enqueued" not in caplog.text
+    write("at once")
     assert caplog.text.count("a task is enqueued in a transaction of the database 'billing'") == 1
-    assert kinds_after(node, minutes=1) == ["after ours", "ours is the innermost", "warned"]
+    assert kinds_after(node, minutes=1) == ["at once"] * 3 + ["kept"] * 3
 
 
 @pytest.mark.django_db(transaction=True, databases="__all__")
 def test_a_view_enqueues_with_atomic_requests_in_any_order(node: Server, monkeypatch: pytest.MonkeyPatch) -> None:
-    def view() -> None:
+    def view(request: HttpRequest) -> None:
         note.enqueue("at once")
         transaction.on_commit(functools.partial(note.enqueue, "on commit"))
 
@@ -144,7 +185,7 @@ def test_a_view_enqueues_with_atomic_requests_in_any_order(node: Server, monkeyp
             for alias in order:
                 patch.setitem(connections[alias].settings_dict, "ATOMIC_REQUESTS", True)
             patch.setattr(connections, "settings", {alias: connections[alias].settings_dict for alias in order})
-            BaseHandler().make_view_atomic(view)()
+            BaseHandler().make_view_atomic(view)(HttpRequest())
     assert kinds_after(node, minutes=1) == ["at once", "at once", "on commit", "on commit"]
 
 

@@ -5,11 +5,15 @@ from __future__ import annotations
 import contextlib
 import itertools
 import re
+import sys
 from collections.abc import Callable, Iterator
-from typing import Any
+from functools import partial
+from types import FrameType
+from typing import Any, NamedTuple
 
 from django.db import connections
 from django.db.backends.signals import connection_created
+from django.http import HttpRequest
 
 from .. import _adapters
 from .._core import log
@@ -19,55 +23,94 @@ from .._rows import OutboxRow
 _WRITES = re.compile(r"\s*(INSERT|UPDATE|DELETE|MERGE)\b", re.IGNORECASE)
 _warned: set[str] = set()
 _warned_of_tasks: set[str] = set()
-_entries = itertools.count(1)
+# Django keeps no order across databases.
+_moments = itertools.count(1)
+
+
+class _Entry(NamedTuple):
+    moment: int
+    by_django: bool
 
 
 class _Blocks(list[Any]):
-    """A connection's `atomic_blocks`, which also knows when each was entered. Django keeps no order across databases."""
+    """A connection's `atomic_blocks`, which also knows when each was entered, and by whom."""
 
-    def __init__(self, blocks: list[Any]) -> None:
-        super().__init__(blocks)
-        self.entered: dict[int, int] = {}
+    def __init__(self, connection: Any) -> None:
+        super().__init__(connection.atomic_blocks)
+        self._connection = connection
+        self.entries: dict[int, _Entry] = {}
+        # When the `on_commit` callbacks began that are running now; otherwise 0.
+        self.callbacks_since = 0
 
     def append(self, block: Any) -> None:
-        self.entered[len(self)] = next(_entries)
+        # The caller of `Atomic.__enter__`.
+        self.entries[len(self)] = _Entry(next(_moments), self._is_django(sys._getframe(2)))
         super().append(block)
+
+    def _is_django(self, opener: FrameType) -> bool:
+        module = opener.f_globals.get("__name__", "")
+        if module == "contextlib" and self._connection.settings_dict["ATOMIC_REQUESTS"] and not is_in_atomic(self._connection):
+            # For ATOMIC_REQUESTS, Django decorates the view.
+            return isinstance(next(iter(opener.f_locals.get("args", ())), None), HttpRequest)
+        return bool(module.startswith("django."))
+
+
+def _run_callbacks(connection: Any) -> None:
+    # An earlier receiver of `connection_created` may commit before ours has run.
+    keep_order_of_blocks(connection)
+    blocks = connection.atomic_blocks
+    outer, blocks.callbacks_since = blocks.callbacks_since, next(_moments)
+    try:
+        type(connection).run_and_clear_commit_hooks(connection)
+    finally:
+        blocks.callbacks_since = outer
 
 
 def keep_order_of_blocks(connection: Any, **_: object) -> None:
     if not isinstance(connection.atomic_blocks, _Blocks):
-        connection.atomic_blocks = _Blocks(connection.atomic_blocks)
+        connection.atomic_blocks = _Blocks(connection)
+        connection.run_and_clear_commit_hooks = partial(_run_callbacks, connection)
 
 
 # Django makes a new list whenever it connects.
 connection_created.connect(keep_order_of_blocks)
 
 
-def _last_entered(connection: Any) -> int:
-    """When the innermost block was entered. It is 0 if there is none, or only that of a test or a request."""
+def _open_entries(connection: Any) -> list[_Entry]:
     blocks = connection.atomic_blocks
-    # A request's blocks stand for one transaction, and nest in whatever order DATABASES has.
-    of_request = 1 if connection.settings_dict["ATOMIC_REQUESTS"] else 0
-    if not isinstance(blocks, _Blocks) or sum(not block._from_testcase for block in blocks) <= of_request:
-        return 0
-    return blocks.entered.get(len(blocks) - 1, 0)
+    return [entry for index, entry in getattr(blocks, "entries", {}).items() if index < len(blocks)]
+
+
+def _callbacks_since(connection: Any) -> int:
+    return getattr(connection.atomic_blocks, "callbacks_since", 0)
 
 
 def _require_innermost(ours: Any) -> None:
-    innermost = max(connections.all(initialized_only=True), key=_last_entered, default=ours)
-    entered = getattr(ours.atomic_blocks, "entered", {}).get(len(ours.atomic_blocks) - 1, 0)
-    if innermost is not ours and _last_entered(innermost) > entered:
+    """Django's own blocks of another database do not count, since a program cannot move a call out of them.
+
+    An `on_commit` callback of ours belongs to the transaction that has just committed, even if another is still open around it.
+    """
+    since = max([_callbacks_since(ours), *(entry.moment for entry in _open_entries(ours))])
+    later = [
+        (entry.moment, other.alias)
+        for other in connections.all(initialized_only=True)
+        for entry in _open_entries(other)
+        if entry.moment > since and not entry.by_django
+    ]
+    if later:
+        _, alias = max(later)
         raise RuntimeError(
             f"expected the innermost `atomic` block to be of the database {ours.alias!r}, which has the outbox, but it is of "
-            f"{innermost.alias!r}, whose rollback would not take the call back; move the call out of that block, or put "
-            f"`transaction.atomic(using={ours.alias!r})` around the call"
+            f"{alias!r}, whose rollback would not take the call back; make the call after that block. If it is meant to stay "
+            f"even when {alias!r} rolls back, say so with `outbox({ours.alias!r})`, or put a task into "
+            f"`with transaction.atomic(using={ours.alias!r})`"
         )
 
 
 def check_enqueue(ours: Any) -> None:
-    """With no transaction of ours it only warns, since our `on_commit` callbacks run while an outer database is still open."""
-    if _adapters.is_open_in_django(ours):
-        _require_innermost(ours)
+    """Also warns of a task that takes effect at once inside one of Django's own blocks of another database."""
+    _require_innermost(ours)
+    if _adapters.is_open_in_django(ours) or _callbacks_since(ours):
         return
     for other in connections.all(initialized_only=True):
         if is_in_atomic(other) and other.alias not in _warned_of_tasks:
@@ -100,8 +143,12 @@ def noting_other_writes(ours: Any) -> Iterator[None]:
             log.warning(text, alias, ours.alias)
         return execute(sql, params, many, context)
 
-    with contextlib.ExitStack() as wrapped:
-        for other in connections.all():
-            if other is not ours:
-                wrapped.enter_context(other.execute_wrapper(note))
+    # Not `execute_wrapper`, which removes the last one: a receiver of `connection_created` may add its own meanwhile.
+    others = [other for other in connections.all() if other is not ours]
+    for other in others:
+        other.execute_wrappers.append(note)
+    try:
         yield
+    finally:
+        for other in others:
+            other.execute_wrappers[:] = [wrapper for wrapper in other.execute_wrappers if wrapper is not note]

@@ -59,7 +59,7 @@ def get_client() -> Client:
 def outbox(using: str | None = None) -> Outbox:
     """The outbox in the open `transaction.atomic` block of a database, by default that of `TICKETRAIL["DATABASE"]`.
 
-    Unless you name the database, a call raises RuntimeError if the innermost open block is of another one.
+    Unless you name the database, a call raises RuntimeError if your innermost open block is of another one.
     """
     connection = connections[database(using)]
     max_body_bytes = configured().get("MAX_BODY_BYTES", _limits.BODY)

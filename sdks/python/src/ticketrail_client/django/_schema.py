@@ -8,12 +8,15 @@ from django.db import connections, migrations, router
 from django.db.migrations.loader import MigrationLoader
 
 from .. import schema
+from .._notices import logging_warnings
 
 
 class Install(migrations.RunSQL):
     def database_forwards(self, app_label: str, schema_editor: Any, from_state: Any, to_state: Any) -> None:
         if schema_editor.connection.vendor == "postgresql":
-            super().database_forwards(app_label, schema_editor, from_state, to_state)
+            schema_editor.connection.ensure_connection()
+            with logging_warnings(schema_editor.connection.connection):
+                super().database_forwards(app_label, schema_editor, from_state, to_state)
 
 
 def install_unless_migrated(*, app_config: Any, using: str, **_: object) -> None:

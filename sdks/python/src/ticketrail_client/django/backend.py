@@ -70,7 +70,7 @@ class TaskBackend(_BaseTaskBackend):
     def enqueue(self, task: Any, args: Sequence[object], kwargs: Mapping[str, object]) -> Any:
         """Writes the task to the outbox: in the open transaction, or else in one of its own.
 
-        Raises RuntimeError in a block of another database inside that transaction: the task would outlive its rollback.
+        Raises RuntimeError if your innermost `atomic` block is of another database: the task would outlive its rollback.
         """
         self.validate_task(task)
         check_enqueue(connections[database()])
