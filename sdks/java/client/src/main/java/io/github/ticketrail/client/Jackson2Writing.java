@@ -71,7 +71,7 @@ final class Jackson2Writing extends BeanSerializerModifier {
         AnnotationIntrospector annotations = config.getAnnotationIntrospector();
         Consumer<AnnotatedMember> collect = member -> {
             if (annotations.hasIgnoreMarker(member) || annotations.findPropertyAccess(member) == Access.WRITE_ONLY) {
-                ignored.add(member.getName());
+                ignored.addAll(JsonRules.propertyNames(member.getMember()));
             }
         };
         type.fields().forEach(collect);

@@ -62,6 +62,7 @@ public final class JacksonCodec implements JsonCodec {
             copy = new Copy(original).registerModule(new SimpleModule(JacksonCodec.class.getName())
                     .setSerializerModifier(new Jackson2Writing())
                     .setDeserializerModifier(new Jackson2Numbers()));
+            copy.setConfig(copy.getSerializationConfig().withAppendedAnnotationIntrospector(new Jackson2AnyGetters()));
             if (!copy.getDeserializationConfig().hasExplicitTimeZone()) {
                 copy.disable(DeserializationFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE);
             }

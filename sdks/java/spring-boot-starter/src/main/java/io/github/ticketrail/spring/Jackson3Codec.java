@@ -7,6 +7,7 @@ import java.util.OptionalLong;
 import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.ListableBeanFactory;
 import tools.jackson.core.JsonParser;
+import tools.jackson.databind.AnnotationIntrospector;
 import tools.jackson.databind.cfg.DateTimeFeature;
 import tools.jackson.databind.ext.jdk8.OptionalIntDeserializer;
 import tools.jackson.databind.ext.jdk8.OptionalLongDeserializer;
@@ -24,6 +25,7 @@ final class Jackson3Codec implements JsonCodec {
                 .addDeserializer(OptionalLong.class, new OptionalLongDeserializer())
                 .setSerializerModifier(new Jackson3Writing())
                 .setDeserializerModifier(new Jackson3Numbers()));
+        copy.annotationIntrospector(AnnotationIntrospector.pair(copy.annotationIntrospector(), new Jackson3AnyGetters()));
         if (!original.deserializationConfig().hasExplicitTimeZone()) {
             copy.disable(DateTimeFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE);
         }

@@ -68,7 +68,7 @@ final class Jackson3Writing extends ValueSerializerModifier {
         AnnotationIntrospector annotations = config.getAnnotationIntrospector();
         Consumer<AnnotatedMember> collect = member -> {
             if (annotations.hasIgnoreMarker(config, member) || annotations.findPropertyAccess(config, member) == Access.WRITE_ONLY) {
-                ignored.add(member.getName());
+                ignored.addAll(JsonRules.propertyNames(member.getMember()));
             }
         };
         type.fields().forEach(collect);

@@ -6,9 +6,12 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import com.fasterxml.jackson.annotation.JsonAnyGetter;
+import com.fasterxml.jackson.annotation.JsonFilter;
 import com.fasterxml.jackson.annotation.JsonFormat;
 import com.fasterxml.jackson.annotation.JsonIgnore;
 import com.fasterxml.jackson.annotation.JsonIgnoreProperties;
+import com.fasterxml.jackson.annotation.JsonInclude;
 import com.fasterxml.jackson.annotation.JsonProperty;
 import com.fasterxml.jackson.annotation.JsonSubTypes;
 import com.fasterxml.jackson.annotation.JsonTypeInfo;
@@ -16,6 +19,8 @@ import com.fasterxml.jackson.annotation.JsonUnwrapped;
 import com.fasterxml.jackson.databind.DeserializationFeature;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import com.fasterxml.jackson.databind.SerializationFeature;
+import com.fasterxml.jackson.databind.ser.impl.SimpleBeanPropertyFilter;
+import com.fasterxml.jackson.databind.ser.impl.SimpleFilterProvider;
 import io.github.ticketrail.client.Commit;
 import io.github.ticketrail.client.Event;
 import io.github.ticketrail.client.Inbox;
@@ -34,6 +39,7 @@ import java.time.OffsetDateTime;
 import java.time.ZonedDateTime;
 import java.util.Collections;
 import java.util.Currency;
+import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -96,6 +102,64 @@ class ValuesTest {
 
     @JsonIgnoreProperties(ignoreUnknown = true)
     record Login(@JsonProperty(access = JsonProperty.Access.WRITE_ONLY) String password) {}
+
+    @JsonIgnoreProperties(ignoreUnknown = true)
+    static class Hidden {
+        private final String id = "o-1";
+
+        @JsonIgnore
+        public String getId() {
+            return id;
+        }
+    }
+
+    static class ValidInvoice {
+        private final long id = 17;
+
+        @JsonIgnore
+        public boolean isValid() {
+            return id > 0;
+        }
+    }
+
+    static class Extras {
+        private final Map<String, ?> more;
+
+        Extras(Map<String, ?> more) {
+            this.more = more;
+        }
+
+        @JsonAnyGetter
+        public Map<String, ?> getMore() {
+            return more;
+        }
+    }
+
+    static class Payments {
+        @JsonAnyGetter
+        @JsonInclude(content = JsonInclude.Include.NON_NULL)
+        final Map<String, Payment> all = new HashMap<>();
+    }
+
+    @JsonFilter("public")
+    static class Filtered extends Extras {
+        Filtered(Map<String, ?> more) {
+            super(more);
+        }
+    }
+
+    @Test
+    void anAnyGetterPassesItsFilter() throws Exception {
+        ObjectMapper two = new ObjectMapper().setFilterProvider(new SimpleFilterProvider()
+                .addFilter("public", SimpleBeanPropertyFilter.filterOutAllExcept("b", "q")));
+        JsonMapper three = JsonMapper.builder().filterProvider(new tools.jackson.databind.ser.std.SimpleFilterProvider()
+                .addFilter("public", tools.jackson.databind.ser.std.SimpleBeanPropertyFilter.filterOutAllExcept("b", "q"))).build();
+        for (Object mapper : List.of(two, three)) {
+            JsonCodec codec = Mappers.codec(new StaticListableBeanFactory(Map.of("mapper", mapper)));
+            assertThat(codec.encode(new Filtered(new HashMap<>(Map.of("b", 2, "q", 3, "pin", 4))))).asString()
+                    .isEqualTo("{\"b\":2,\"q\":3}");
+        }
+    }
 
     abstract static class WithoutCents {
         @JsonIgnore
@@ -281,6 +345,26 @@ class ValuesTest {
         @Test
         void fieldsThatAreIgnoredOnPurposeAreLeftOut() {
             writes(List.of(new Ignoring(), new Renamed(), new Login("secret")), "[{},{},{}]");
+        }
+
+        @Test
+        void anIgnoredGetterExcusesOnlyItsOwnField() {
+            writes(new Hidden(), "{}");
+            assertThatThrownBy(() -> returning(new ValidInvoice())).hasMessageContaining("its field id would be lost");
+        }
+
+        @Test
+        void theMapOfAnAnyGetterKeepsItsOrderOrIsSorted() {
+            // A HashMap has q before b.
+            Map<String, Integer> more = new HashMap<>(Map.of("b", 2, "q", 3));
+            writes(new Extras(more), "{'b':2,'q':3}");
+            writes(new Extras(new LinkedHashMap<>(more)), "{'q':3,'b':2}");
+            Payments payments = new Payments();
+            payments.all.put("q", new Refund(1, null, null));
+            payments.all.put("b", new Refund(2, null, null));
+            payments.all.put("none", null);
+            writes(payments, "{'b':{'type':'refund','cents':2,'net':null,'note':null},"
+                    + "'q':{'type':'refund','cents':1,'net':null,'note':null}}");
         }
 
         @Test

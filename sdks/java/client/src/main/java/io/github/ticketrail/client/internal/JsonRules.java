@@ -2,6 +2,7 @@ package io.github.ticketrail.client.internal;
 
 import com.fasterxml.jackson.annotation.JsonIgnoreType;
 import java.lang.reflect.Field;
+import java.lang.reflect.Member;
 import java.lang.reflect.Modifier;
 import java.math.BigDecimal;
 import java.math.BigInteger;
@@ -11,7 +12,6 @@ import java.util.EnumMap;
 import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
-import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
 import java.util.OptionalInt;
@@ -21,6 +21,7 @@ import java.util.SortedMap;
 import java.util.Spliterator;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.regex.Pattern;
 import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 
@@ -30,6 +31,7 @@ public final class JsonRules {
             byte.class, short.class, int.class, long.class, Byte.class, Short.class, Integer.class, Long.class,
             byte[].class, short[].class, int[].class, long[].class,
             BigInteger.class, OptionalInt.class, OptionalLong.class, AtomicInteger.class, AtomicLong.class);
+    private static final Pattern ACCESSOR_PREFIX = Pattern.compile("^(get|is|set)");
 
     private JsonRules() {}
 
@@ -77,7 +79,7 @@ public final class JsonRules {
 
     /**
      * Returns the error for a type that is written as <code>{}</code>, if it has data; otherwise null. {@code ignored} has the names of
-     * the fields and the accessors that are left out on purpose.
+     * the properties that are left out on purpose.
      */
     public static @Nullable String whyDropped(Class<?> type, Set<String> ignored) {
         // Jackson finds such a helper on each lazily loaded entity.
@@ -93,11 +95,16 @@ public final class JsonRules {
     }
 
     private static boolean isData(Field field, Set<String> ignored) {
-        String name = field.getName().toLowerCase(Locale.ROOT);
         return (field.getModifiers() & (Modifier.STATIC | Modifier.TRANSIENT)) == 0
                 && !field.isSynthetic()
                 && !field.getType().isAnnotationPresent(JsonIgnoreType.class)
-                && ignored.stream().noneMatch(member -> member.toLowerCase(Locale.ROOT).endsWith(name));
+                && ignored.stream().noneMatch(field.getName()::equalsIgnoreCase);
+    }
+
+    /** Returns the names that the field of a member's property can have. An accessor may have the field's own, as in a record. */
+    public static List<String> propertyNames(Member member) {
+        String name = member.getName();
+        return member instanceof Field ? List.of(name) : List.of(name, ACCESSOR_PREFIX.matcher(name).replaceFirst(""));
     }
 
     /**
