@@ -10,7 +10,7 @@ import java.lang.annotation.Target;
 /**
  * Connects the application of a Spring test to a {@link io.github.ticketrail.client.testing.TestServer}, and makes that a bean. If the
  * application's database is PostgreSQL, the server runs the relay for it, provided that the migrations or
- * {@code ticketrail.create-tables} create the outbox.
+ * {@code ticketrail.create-tables} create the outbox. If it is created later and has rows, {@code advance} throws.
  *
  * <p>All test contexts with the same database share one node. Only the workers of the running test's context receive messages.
  */

@@ -1,6 +1,7 @@
 package io.github.ticketrail.spring;
 
 import io.github.ticketrail.client.Transactions;
+import io.github.ticketrail.client.internal.Advances;
 import io.github.ticketrail.client.testing.TestServer;
 import java.io.IOException;
 import java.net.URLEncoder;
@@ -110,12 +111,31 @@ final class TestServerCustomizers implements ContextCustomizerFactory {
                     return TestServer.startShared();
                 }
                 // A relay would create the outbox, and so hide that a migration is missing.
-                if (!createsTables && select(db, "SELECT to_regclass('ticketrail_outbox')") == null) {
+                if (!createsTables && !hasOutbox(db)) {
                     LogFactory.getLog(AutoConfigureTestServer.class)
                             .info("The test server runs no relay: ticketrail_outbox is missing, and ticketrail.create-tables is off");
-                    return TestServer.startShared();
+                    TestServer server = TestServer.startShared();
+                    Advances.checkAfterEach(server, () -> requireNoRows(database));
+                    return server;
                 }
                 return TestServer.start(withSearchPath(about.getURL(), db), about.getUserName(), password(database));
+            }
+        }
+
+        private static boolean hasOutbox(Connection db) throws SQLException {
+            return select(db, "SELECT to_regclass('ticketrail_outbox')") != null;
+        }
+
+        /** A node takes its relay when it starts. Rows that are published count too: another context's node has got those. */
+        private static void requireNoRows(DataSource database) {
+            try (Connection db = database.getConnection()) {
+                if (hasOutbox(db) && select(db, "SELECT id FROM ticketrail_outbox LIMIT 1") != null) {
+                    throw new IllegalStateException("expected a relay for the rows of ticketrail_outbox, but the test server started "
+                            + "before that table was created, and runs none; set ticketrail.create-tables=true for the test, "
+                            + "or create the table in a migration");
+                }
+            } catch (SQLException error) {
+                throw new IllegalStateException("expected to look for rows in ticketrail_outbox, but " + error.getMessage(), error);
             }
         }
 

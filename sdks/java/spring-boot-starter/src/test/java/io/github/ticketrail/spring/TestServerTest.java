@@ -172,6 +172,18 @@ class TestServerTest {
     }
 
     @Test
+    void anAdvanceFailsIfALateOutboxHasRows() throws Exception {
+        url = Servers.database("late");
+        ApplicationContext context = begin(new Registered());
+        TestServer server = context.getBean(TestServer.class);
+        server.advance(Duration.ZERO);
+        Outbox.install(context.getBean(DataSource.class));
+        server.advance(Duration.ZERO);
+        send(context);
+        assertThatThrownBy(() -> server.advance(Duration.ZERO)).hasMessageContainingAll("expected a relay", "ticketrail.create-tables");
+    }
+
+    @Test
     void contextsWithoutADatabaseShareANodeToo() throws Exception {
         String address = begin(new WithoutDatabase()).getBean(TestServer.class).address();
         assertThat(begin(new AlsoWithoutDatabase()).getBean(TicketrailProperties.class).addr()).containsExactly(address);

@@ -161,6 +161,7 @@ public final class TestServer implements AutoCloseable {
         awaitWorkers(addresses);
         String printed =
                 Advances.during(addresses, () -> run(node.directory, Map.of("TICKETRAIL_ADDR", node.address), LONGEST_ADVANCE, command));
+        Advances.check(this);
         return NOW.matcher(printed).results().findFirst().map(now -> Instant.parse(now.group(1))).orElseThrow(
                 () -> new IllegalStateException("expected the node's time, but `rail clock advance` printed:\n" + printed));
     }
