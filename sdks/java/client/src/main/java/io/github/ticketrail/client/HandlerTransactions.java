@@ -1,5 +1,6 @@
 package io.github.ticketrail.client;
 
+import java.io.Flushable;
 import java.time.Duration;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Function;
@@ -15,9 +16,15 @@ record HandlerTransactions(Transactions transactions) {
     /** Commits what returns, and rolls back what throws. PostgreSQL ends a transaction that stands still for the timeout. */
     Verdict run(Task task, Duration timeout, Function<InboxTable, Verdict> work) {
         long until = System.nanoTime() + Time.nanos(timeout);
+        Flushable pending = transactions instanceof Flushable own ? own : () -> {};
         for (int runs = 1; ; runs++) {
             try {
-                return InboxTable.inTransaction(transactions, db -> work.apply(InboxTable.begin(db, timeout)));
+                return InboxTable.inTransaction(transactions, db -> {
+                    InboxTable table = InboxTable.begin(db, timeout, pending);
+                    Verdict verdict = work.apply(table);
+                    table.end();
+                    return verdict;
+                });
             } catch (TaskException error) {
                 if (!Causes.hasSqlState(error, SERIALIZATION_FAILURE)) {
                     throw error;

@@ -3,6 +3,7 @@ package io.github.ticketrail.client;
 import com.google.protobuf.ByteString;
 import io.github.ticketrail.client.StepRecord.State;
 import io.github.ticketrail.client.internal.DirectCalls;
+import java.io.Flushable;
 import java.sql.Connection;
 import java.sql.PreparedStatement;
 import java.sql.ResultSet;
@@ -17,11 +18,12 @@ import java.util.Locale;
 import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.stream.Collectors;
 import org.jspecify.annotations.Nullable;
 
 /** The inbox's statements, in one transaction. They are those of the other SDKs. */
-record InboxTable(Connection connection, Duration lockWait, AtomicBoolean hasOtherSettings) {
+record InboxTable(Connection connection, Duration lockWait, Flushable pending, AtomicReference<@Nullable Scope> handlersScope) {
     /** How long the database may take for a statement that waits for no lock. A firewall can forget a connection. */
     static final Duration SILENCE = Duration.ofSeconds(15);
     /** The rows of processed markers and those of sagas, as the index {@code ticketrail_inbox_age} names them. */
@@ -60,18 +62,15 @@ record InboxTable(Connection connection, Duration lockWait, AtomicBoolean hasOth
             DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR
             SELECT current_setting('a handler must not commit the transaction of the Ticketrail inbox')""";
     private static final String CLOSE_GUARD = "CLOSE ticketrail_guard";
-    /** A handler may set another search path or role. The inbox writes under its own, and JPA flushes later under the handler's. */
+    /** A handler may set another search path or role. The inbox writes under its own. */
     private static final String SAVE_SETTINGS = """
             SELECT set_config('ticketrail.search_path', current_setting('search_path'), true),
             set_config('ticketrail.role', current_setting('role'), true)""";
-    private static final String HAS_OTHER_SETTINGS = """
-            SELECT (current_setting('search_path'), current_setting('role')) <>
-            (nullif(current_setting('ticketrail.search_path'), ''), nullif(current_setting('ticketrail.role'), ''))""";
-    private static final String SWAP_SETTINGS = """
-            SELECT set_config('ticketrail.search_path', a, true), set_config('ticketrail.role', b, true),
-            set_config('search_path', c, true), set_config('role', d, true)
-            FROM (SELECT current_setting('search_path'), current_setting('role'),
-            current_setting('ticketrail.search_path'), current_setting('ticketrail.role') OFFSET 0) AS before (a, b, c, d)""";
+    private static final String CHANGED_SETTINGS = """
+            SELECT current_setting('search_path'), current_setting('role') WHERE (current_setting('search_path'), current_setting('role'))
+            <> (current_setting('ticketrail.search_path'), current_setting('ticketrail.role'))""";
+    private static final String AFTER_HANDLER = Schemas.read("after-handler.sql");
+    private static final String SET_SETTINGS = "SELECT set_config('search_path', ?, true), set_config('role', ?, true)";
     private static final String READ_ONLY = "25006";
     /**
      * The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. It lacks 53200 and 53400, since one
@@ -89,6 +88,9 @@ record InboxTable(Connection connection, Duration lockWait, AtomicBoolean hasOth
     interface Sql<T extends @Nullable Object> {
         T run() throws SQLException;
     }
+
+    /** The settings that decide which tables a statement finds, and may change. */
+    record Scope(String searchPath, String role) {}
 
     /** Commits what returns, and rolls back what throws. Each failure comes out as a {@link TaskException}. */
     static <T> T inTransaction(Transactions transactions, Transactions.Work<T> work) {
@@ -115,18 +117,21 @@ record InboxTable(Connection connection, Duration lockWait, AtomicBoolean hasOth
         }
     }
 
-    /** Sets up a new transaction for a handler. PostgreSQL ends it after {@code idle} without a statement, which frees its records. */
-    static InboxTable begin(Connection connection, Duration idle) throws SQLException {
-        return begin(connection, "", idle);
+    /**
+     * Sets up a new transaction for a handler. PostgreSQL ends it after {@code idle} without a statement, which frees its records.
+     * {@code pending} writes the changes that a framework holds back.
+     */
+    static InboxTable begin(Connection connection, Duration idle, Flushable pending) throws SQLException {
+        return begin(connection, "", idle, pending);
     }
 
     /** Sets up a new transaction in which only the inbox works. It never has a serialization failure. */
     static InboxTable beginOwn(Connection connection) throws SQLException {
-        return begin(connection, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; ", IDLE);
+        return begin(connection, "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; ", IDLE, () -> {});
     }
 
-    private static InboxTable begin(Connection connection, String level, Duration idle) throws SQLException {
-        InboxTable db = new InboxTable(connection, idle.plus(SILENCE), new AtomicBoolean());
+    private static InboxTable begin(Connection connection, String level, Duration idle, Flushable pending) throws SQLException {
+        InboxTable db = new InboxTable(connection, idle.plus(SILENCE), pending, new AtomicReference<>());
         // A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
         db.execute(SILENCE, level + "SET LOCAL idle_in_transaction_session_timeout = " + millis(idle) + "; "
                 + "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'");
@@ -152,12 +157,10 @@ record InboxTable(Connection connection, Duration lockWait, AtomicBoolean hasOth
 
     StepRecord.Changed change(String key, StepRecord.Change change) {
         try {
-            swapSettings();
             String stored = storable(key);
             StepRecord.Changed locked = within(connection, lockWait, () -> lock(stored));
             StepRecord record = change.apply(locked.record(), locked.now());
             within(connection, SILENCE, () -> write(stored, record));
-            swapSettings();
             return new StepRecord.Changed(record, locked.now());
         } catch (SQLException error) {
             throw failed(error);
@@ -182,14 +185,41 @@ record InboxTable(Connection connection, Duration lockWait, AtomicBoolean hasOth
         if (connection.isClosed()) {
             throw TaskException.retry("ROLLED_BACK", CLOSED);
         }
-        guard(CLOSE_GUARD);
-        try (Statement statement = connection.createStatement();
-                ResultSet differ = within(connection, SILENCE, () -> statement.executeQuery(HAS_OTHER_SETTINGS))) {
-            hasOtherSettings.set(differ.next() && differ.getBoolean(1));
+        handlersScope.set(closeGuard());
+        if (handlersScope.get() != null) {
+            // The next statement runs the deferred checks, which must see all of the handler's changes.
+            pending.flush();
+        }
+        try {
+            execute(lockWait, AFTER_HANDLER);
+        } catch (SQLException error) {
+            throw commitFailed(error);
+        }
+        return result;
+    }
+
+    /** Returns the handler's settings, if it has changed one. */
+    private @Nullable Scope closeGuard() {
+        try (Statement statement = connection.createStatement()) {
+            within(connection, SILENCE, () -> statement.execute(CLOSE_GUARD + "; " + CHANGED_SETTINGS));
+            statement.getMoreResults();
+            ResultSet changed = statement.getResultSet();
+            return changed.next() ? new Scope(changed.getString(1), changed.getString(2)) : null;
         } catch (SQLException error) {
             throw failed(error);
         }
-        return result;
+    }
+
+    /** Follows the inbox's last statement. A framework's callbacks before the commit belong to the handler, and get its settings. */
+    void end() throws SQLException {
+        Scope scope = handlersScope.get();
+        if (scope != null) {
+            try (PreparedStatement set = connection.prepareStatement(SET_SETTINGS)) {
+                set.setString(1, scope.searchPath);
+                set.setString(2, scope.role);
+                within(connection, SILENCE, set::execute);
+            }
+        }
     }
 
     /** Whether a "read-only" error is not of this transaction, which it would have aborted, but of one that the handler began. */
@@ -208,12 +238,6 @@ record InboxTable(Connection connection, Duration lockWait, AtomicBoolean hasOth
             return readOnly.next() && readOnly.getString(1).equals("off");
         } catch (SQLException aborted) {
             return false;
-        }
-    }
-
-    private void swapSettings() throws SQLException {
-        if (hasOtherSettings.get()) {
-            execute(SILENCE, SWAP_SETTINGS);
         }
     }
 
@@ -333,7 +357,7 @@ record InboxTable(Connection connection, Duration lockWait, AtomicBoolean hasOth
                 .because(error);
     }
 
-    /** A commit checks deferred constraints, and may carry a framework's changes. Those are the handler's. */
+    /** Deferred checks, a lock that came too late, and the changes that a framework writes at the commit are the handler's. */
     private static TaskException commitFailed(Exception error) {
         String state = Causes.sqlState(error);
         if (state.isEmpty() || isOutage(error) || state.equals(IN_FAILED_TRANSACTION) || UNPREPARED.contains(state)) {

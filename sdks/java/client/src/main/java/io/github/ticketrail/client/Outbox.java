@@ -40,8 +40,8 @@ public final class Outbox {
     }
 
     /**
-     * Returns the SQL that creates or upgrades the outbox, for your own migrations. It is one statement, and also the resource
-     * {@code io/github/ticketrail/client/install-outbox.sql}.
+     * Returns the SQL that creates or upgrades the outbox, for your own migrations. It is one statement, which Spring's scripts can
+     * run too. The resource {@code io/github/ticketrail/client/install-outbox.sql} has the same one in dollar quotes.
      */
     public static String schema() {
         return Schemas.OUTBOX.sql();

@@ -35,8 +35,8 @@ public final class PostgresInbox extends Inbox {
     }
 
     /**
-     * Returns the SQL that creates or upgrades the table, for your own migrations. It is one statement, and also the resource
-     * {@code io/github/ticketrail/client/install-inbox.sql}.
+     * Returns the SQL that creates or upgrades the table, for your own migrations. It is one statement, which Spring's scripts can
+     * run too. The resource {@code io/github/ticketrail/client/install-inbox.sql} has the same one in dollar quotes.
      */
     public static String schema() {
         return Schemas.INBOX.sql();

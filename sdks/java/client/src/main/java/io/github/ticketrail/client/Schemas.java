@@ -12,6 +12,7 @@ import java.sql.SQLWarning;
 import java.sql.Savepoint;
 import java.sql.Statement;
 import java.util.Set;
+import java.util.regex.Pattern;
 
 /**
  * The SDK's tables, in the order in which all SDKs install them.
@@ -36,7 +37,13 @@ enum Schemas {
         this.resource = resource;
     }
 
+    /** The statement with its body in single quotes: Spring's scripts know no dollar quotes, and would split it at each semicolon. */
     String sql() {
+        String[] parts = read(resource).split(Pattern.quote("$install$"));
+        return parts[0] + "'" + parts[1].replace("'", "''") + "'" + parts[2];
+    }
+
+    static String read(String resource) {
         try (InputStream sql = Schemas.class.getResourceAsStream(resource)) {
             return new String(sql.readAllBytes(), StandardCharsets.UTF_8);
         } catch (IOException error) {
@@ -48,7 +55,7 @@ enum Schemas {
     Connection install(Connection db) throws SQLException {
         Savepoint before = db.setSavepoint();
         try (Statement statement = db.createStatement()) {
-            statement.execute(sql());
+            statement.execute(read(resource));
             for (SQLWarning warning = statement.getWarnings(); warning != null; warning = warning.getNextWarning()) {
                 Log.LOG.log(WARNING.equals(warning.getSQLState()) ? Level.WARNING : Level.DEBUG, warning.getMessage());
             }

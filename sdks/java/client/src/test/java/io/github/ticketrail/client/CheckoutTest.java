@@ -31,8 +31,9 @@ class CheckoutTest {
 
     @Test
     void theTablesAreThoseOfTheOtherSdks() throws IOException {
-        assertEquals(read("crates/client/src/saga/inbox/postgres.sql"), PostgresInbox.schema());
-        assertEquals(read("crates/client/src/outbox/schema.sql"), Outbox.schema());
+        assertEquals(read("crates/client/src/saga/inbox/postgres.sql"), Schemas.read("install-inbox.sql"));
+        assertEquals(read("crates/client/src/outbox/schema.sql"), Schemas.read("install-outbox.sql"));
+        assertEquals(read("crates/client/src/saga/inbox/after-handler.sql"), Schemas.read("after-handler.sql"));
     }
 
     /** Applications name them in migrations, whose tools keep a checksum. */

@@ -102,6 +102,70 @@ class JdbcTransactionsTest {
 
     @ParameterizedTest
     @EnumSource
+    void aTableLockThatIsYoungerThanTheSnapshotIsRefused(Kind kind) throws SQLException {
+        DataSource repeatable = with("default_transaction_isolation=repeatable read");
+        Work locking = (body, db) -> sql(db, "LOCK TABLE seats") + sell(db);
+        Outcome outcome = run(kind, repeatable, locking);
+        assertEquals(List.of(Outcome.Verdict.RETRY, "25001"), List.of(outcome.verdict(), outcome.code()));
+        assertTrue(outcome.text().contains("expected no LOCK TABLE"), outcome.text());
+        assertEquals("0 seats, 0 rows", written());
+
+        assertEquals(Outcome.Verdict.ACK, run(kind, repeatable, (body, db) -> sql(db, "TRUNCATE seats")).verdict());
+        for (String level : List.of("read committed", "serializable")) {
+            assertEquals(Outcome.Verdict.ACK, run(kind, with("default_transaction_isolation=" + level), locking).verdict());
+        }
+    }
+
+    @Test
+    void aHandlerThatChangesItsPathLeavesEachMarkerInTheSameInbox() throws Exception {
+        DataSource tenants = Postgres.create("tenants");
+        Outbox.install(tenants);
+        sql(tenants, "CREATE SCHEMA tenant; SET search_path = tenant; " + PostgresInbox.schema());
+        String markers = "SELECT (SELECT count(*) FROM public.ticketrail_inbox WHERE state = 'done') || ' and ' "
+                + "|| (SELECT count(*) FROM tenant.ticketrail_inbox)";
+        // One connection serves all messages.
+        try (Connection only = tenants.getConnection()) {
+            only.setAutoCommit(false);
+            PostgresInbox inbox = PostgresInbox.of(new Transactions() {
+                @Override
+                public <T> T run(Work<T> work) throws Exception {
+                    T result = work.run(only);
+                    only.commit();
+                    return result;
+                }
+            });
+            Worker.Builder worker = client.queue("q").workerInTransaction(inbox, String.class, (change, task, db) -> sql(db, change));
+            int handled = 0;
+            for (String change : List.of("SET LOCAL search_path = tenant", "SET search_path = tenant",
+                    "RESET ALL; SET search_path = tenant", "SELECT 1")) {
+                assertEquals(Outcome.Verdict.ACK, TestTask.of(change).id("m" + ++handled).run(worker).verdict(), change);
+                assertEquals(handled + " and 0", sql(tenants, markers), change);
+            }
+        }
+    }
+
+    @Test
+    void anInstallHidesNoInboxAndLeavesOneThatIsInUseAsItIs() throws Exception {
+        DataSource old = Postgres.create("upgraded");
+        sql(old, Schemas.read("postgres.sql") + "; CREATE SCHEMA app");
+        PGSimpleDataSource pool = new PGSimpleDataSource();
+        pool.setUrl(Postgres.url("upgraded"));
+        pool.setOptions("-c search_path=app,public -c lock_timeout=100ms");
+        String parts = "SELECT string_agg(relnamespace::regnamespace::text, ' ') FROM pg_class "
+                + "WHERE relname IN ('ticketrail_inbox', 'ticketrail_inbox_age')";
+        try (Connection handler = old.getConnection()) {
+            handler.setAutoCommit(false);
+            sql(handler, "DELETE FROM ticketrail_inbox");
+            PostgresInbox.of(pool).createTable();
+            assertEquals("public", sql(old, parts));
+            handler.rollback();
+        }
+        PostgresInbox.of(pool).createTable();
+        assertEquals("public public", sql(old, parts));
+    }
+
+    @ParameterizedTest
+    @EnumSource
     void aSerializationFailureRunsAllAgainWithAFreshBody(Kind kind) throws SQLException {
         List<String> seen = new ArrayList<>();
         Outcome outcome = run(kind, database, (body, db) -> {

@@ -7,9 +7,11 @@ import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.github.ticketrail.client.Outbox;
 import io.github.ticketrail.client.OutboxException;
+import io.github.ticketrail.client.PostgresInbox;
 import io.github.ticketrail.client.RefusedException;
 import io.github.ticketrail.client.Saga;
 import io.github.ticketrail.client.internal.DirectCalls;
+import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.function.Consumer;
@@ -18,8 +20,10 @@ import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.core.io.ByteArrayResource;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
+import org.springframework.jdbc.datasource.init.ResourceDatabasePopulator;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.PlatformTransactionManager;
@@ -178,6 +182,15 @@ class OutboxTest {
                     "outside is quiet", "next warns and writes");
             assertThat(rows()).containsExactly("@queue before", "@queue new", "@queue next");
         });
+    }
+
+    @Test
+    void springsScriptsRunTheSchemas() {
+        byte[] script = (PostgresInbox.schema() + Outbox.schema()).getBytes(StandardCharsets.UTF_8);
+        new ResourceDatabasePopulator(new ByteArrayResource(script), new ByteArrayResource(script)).execute(database);
+        shop().run(context -> required.executeWithoutResult(transaction -> context.getBean(Outbox.class).saga("order").start("o-1", "a")));
+        assertThat(rows()).containsExactly("@saga order");
+        assertThat(Servers.sql(url).queryForObject("SELECT to_regclass('ticketrail_inbox_age')", String.class)).isNotNull();
     }
 
     @Test
