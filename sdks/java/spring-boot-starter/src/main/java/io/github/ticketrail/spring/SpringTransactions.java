@@ -4,6 +4,7 @@ import io.github.ticketrail.client.Outbox;
 import io.github.ticketrail.client.TaskException;
 import io.github.ticketrail.client.TicketrailClient;
 import io.github.ticketrail.client.Transactions;
+import java.io.Flushable;
 import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.Proxy;
 import java.sql.Connection;
@@ -12,6 +13,7 @@ import java.sql.Statement;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.jspecify.annotations.Nullable;
@@ -27,6 +29,7 @@ import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.TransactionManager;
 import org.springframework.transaction.TransactionStatus;
 import org.springframework.transaction.UnexpectedRollbackException;
+import org.springframework.transaction.annotation.Isolation;
 import org.springframework.transaction.interceptor.DelegatingTransactionAttribute;
 import org.springframework.transaction.interceptor.TransactionAttribute;
 import org.springframework.transaction.support.DefaultTransactionDefinition;
@@ -38,18 +41,17 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
  * Runs the inbox and the outbox in Spring's transactions. Declare one as a bean to choose among several databases or transaction
  * managers.
  */
-public final class SpringTransactions implements Transactions {
+public final class SpringTransactions implements Transactions, Flushable {
     private static final TransactionDefinition NEW =
             new DefaultTransactionDefinition(TransactionDefinition.PROPAGATION_REQUIRES_NEW);
-    private static final TransactionDefinition CURRENT =
-            new DefaultTransactionDefinition(TransactionDefinition.PROPAGATION_MANDATORY);
+    static final TransactionDefinition CURRENT = new DefaultTransactionDefinition(TransactionDefinition.PROPAGATION_MANDATORY);
     private static final String READ_ONLY = "25006";
     /** A chain of causes can be a cycle. */
     private static final int DEPTH = 32;
     private static final ThreadLocal<@Nullable Running> RUNNING = new ThreadLocal<>();
 
     /** A transaction of the inbox. {@code holder} is what its manager has bound to the thread. */
-    private record Running(SpringTransactions transactions, @Nullable Object holder) {}
+    private record Running(SpringTransactions transactions, TransactionStatus status, @Nullable Object holder) {}
 
     private final DataSource database;
     private final PlatformTransactionManager manager;
@@ -86,7 +88,7 @@ public final class SpringTransactions implements Transactions {
     /**
      * Returns an outbox whose calls join the current transaction, as a method with {@code Propagation.MANDATORY} does: without one
      * they throw {@link IllegalTransactionStateException}, and a call that fails marks it for rollback. They also throw if the
-     * innermost open transaction is that of another database.
+     * innermost open transaction is a writing one of another database.
      */
     public Outbox outbox(TicketrailClient client) {
         return client.outbox(this::join);
@@ -114,17 +116,33 @@ public final class SpringTransactions implements Transactions {
                 && its.getResourceFactory() == own.getResourceFactory());
     }
 
-    /** Those whose transaction a method on this thread would join; null if the inbox has none open, or that is suspended. */
-    static @Nullable SpringTransactions running() {
-        Running running = RUNNING.get();
-        boolean isBound = running != null && running.holder == TransactionSynchronizationManager.getResource(running.transactions.database);
-        return isBound && TransactionSynchronizationManager.isActualTransactionActive() && !TransactionWatch.hasEnded(running.holder)
-                ? running.transactions : null;
+    /** Refuses a call that would join the inbox's transaction at a lower isolation level than its own. */
+    static void checkJoin(TransactionDefinition call, String name, Supplier<@Nullable TransactionManager> manager) {
+        // PostgreSQL has no level below READ COMMITTED.
+        SpringTransactions running = call.getIsolationLevel() > TransactionDefinition.ISOLATION_READ_COMMITTED ? running() : null;
+        if (running == null || !running.isJoinedBy(manager.get())) {
+            return;
+        }
+        // It may come from the pool or the database.
+        int level = Objects.requireNonNull(new JdbcTemplate(running.database).execute(Connection::getTransactionIsolation));
+        if (level < call.getIsolationLevel()) {
+            String wanted = nameOfLevel(call.getIsolationLevel());
+            throw new IllegalTransactionStateException("expected the isolation level " + wanted + " for " + name
+                    + ", but it would join the inbox's transaction at " + nameOfLevel(level)
+                    + "; give the method with inTransaction @Transactional(isolation = " + wanted + ")");
+        }
     }
 
-    /** The level of the current transaction. It may come from the pool or the database. */
-    int isolation() {
-        return Objects.requireNonNull(new JdbcTemplate(database).execute(Connection::getTransactionIsolation));
+    static String nameOfLevel(int level) {
+        return Stream.of(Isolation.values()).filter(isolation -> isolation.value() == level).map(Isolation::name)
+                .findFirst().orElse(Integer.toString(level));
+    }
+
+    /** Those whose transaction a method on this thread would join; null if the inbox has none open, or that is suspended. */
+    private static @Nullable SpringTransactions running() {
+        Running running = RUNNING.get();
+        boolean isBound = running != null && running.holder == TransactionSynchronizationManager.getResource(running.transactions.database);
+        return isBound && !TransactionWatch.hasEnded(running.holder) ? running.transactions : null;
     }
 
     /** The current transaction's connection, whose statements get the time that is left if that has a timeout. */
@@ -148,10 +166,7 @@ public final class SpringTransactions implements Transactions {
             throw new IllegalTransactionStateException("expected an open transaction for the outbox, but it has ended; "
                     + "call the outbox before the commit, or in a transaction with Propagation.REQUIRES_NEW");
         }
-        if (TransactionWatch.isOfOuterTransaction(holder)) {
-            throw new IllegalTransactionStateException("expected a transaction of the outbox's database, but the innermost one is of "
-                    + "another; call the outbox outside the inner transaction, or in one of its own with Propagation.REQUIRES_NEW");
-        }
+        InnerTransactions.check(holder, manager);
         TransactionStatus transaction;
         try {
             transaction = manager.getTransaction(CURRENT);
@@ -168,7 +183,7 @@ public final class SpringTransactions implements Transactions {
     public <T> T run(Work<T> work) throws Exception {
         TransactionStatus transaction = manager.getTransaction(definition);
         Running outer = RUNNING.get();
-        RUNNING.set(new Running(this, TransactionSynchronizationManager.getResource(database)));
+        RUNNING.set(new Running(this, transaction, TransactionSynchronizationManager.getResource(database)));
         try {
             T result = within(transaction, db -> {
                 T done = work.run(db);
@@ -187,8 +202,9 @@ public final class SpringTransactions implements Transactions {
         try {
             // Otherwise the row would be written outside the transaction, and nothing would say so.
             if (!TransactionSynchronizationManager.hasResource(database)) {
+                Class<?> declared = JoinWatch.watches(manager) ? manager.getClass().getSuperclass() : manager.getClass();
                 throw new IllegalStateException("expected the transaction manager of Ticketrail's DataSource, but "
-                        + manager.getClass().getSimpleName() + " has no connection to it");
+                        + declared.getSimpleName() + " has no connection to it");
             }
             Connection db = DataSourceUtils.doGetConnection(database);
             try {
@@ -203,6 +219,15 @@ public final class SpringTransactions implements Transactions {
                 error.addSuppressed(also);
             }
             throw error;
+        }
+    }
+
+    /** Writes the changes that JPA holds back in the inbox's transaction on this thread. The inbox calls this. */
+    @Override
+    public void flush() {
+        Running running = RUNNING.get();
+        if (running != null) {
+            flush(running.status);
         }
     }
 

@@ -101,11 +101,17 @@ public final class TicketrailAutoConfiguration {
     @Configuration(proxyBeanMethods = false)
     @ConditionalOnClass(PlatformTransactionManager.class)
     static class TransactionsConfiguration {
-        /** Lets each client see Spring's transactions, for its warning of a direct call. */
+        /** Lets each client see Spring's transactions, for its warning of a direct call, and the inbox and the outbox their joins. */
         @Bean
         static BeanPostProcessor ticketrailTransactionWatch() {
             DirectCalls.watch(TransactionWatch::isOpen);
             return new BeanPostProcessor() {
+                /** This comes before the proxies and the spies that wrap a bean. */
+                @Override
+                public Object postProcessBeforeInitialization(Object bean, String name) {
+                    return bean instanceof PlatformTransactionManager manager ? JoinWatch.watching(manager) : bean;
+                }
+
                 @Override
                 public Object postProcessAfterInitialization(Object bean, String name) {
                     if (bean instanceof PlatformTransactionManager manager) {

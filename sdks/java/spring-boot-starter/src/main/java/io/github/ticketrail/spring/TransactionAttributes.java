@@ -7,6 +7,7 @@ import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.function.UnaryOperator;
 import java.util.stream.Stream;
+import org.apache.commons.logging.LogFactory;
 import org.jspecify.annotations.Nullable;
 import org.springframework.aop.Advisor;
 import org.springframework.aop.framework.Advised;
@@ -17,11 +18,9 @@ import org.springframework.beans.factory.annotation.BeanFactoryAnnotationUtils;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.beans.factory.config.EmbeddedValueResolver;
-import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.TransactionManager;
 import org.springframework.transaction.annotation.AnnotationTransactionAttributeSource;
-import org.springframework.transaction.annotation.Isolation;
 import org.springframework.transaction.interceptor.NoRollbackRuleAttribute;
 import org.springframework.transaction.interceptor.RuleBasedTransactionAttribute;
 import org.springframework.transaction.interceptor.TransactionAspectSupport;
@@ -90,7 +89,7 @@ final class TransactionAttributes {
 
     /**
      * Returns what replaces an exception of the method that its {@code noRollbackFor} matches. A failed attempt must leave nothing: it
-     * runs again, or its saga takes it for one without an effect.
+     * runs again, or its saga takes it for one without an effect. A {@link TaskException} stays: it is the method's own verdict.
      */
     UnaryOperator<Exception> failuresOf(Class<?> type, Method method) {
         if (!(source.getTransactionAttribute(method, type) instanceof RuleBasedTransactionAttribute rules)) {
@@ -101,6 +100,11 @@ final class TransactionAttributes {
                     .anyMatch(rule -> rule instanceof NoRollbackRuleAttribute && rule.getDepth(error) >= 0);
             // PostgreSQL commits nothing after a failed statement either, and the inbox must still see an outage as one.
             if (!wouldCommit || SpringTransactions.find(SQLException.class, error).isPresent()) {
+                return error;
+            }
+            if (SpringTransactions.find(TaskException.class, error).isPresent()) {
+                LogFactory.getLog(TransactionAttributes.class).warn("The changes of " + type.getName() + "." + method.getName()
+                        + " are rolled back despite noRollbackFor or dontRollbackOn, since it has inTransaction and threw " + error);
                 return error;
             }
             return TaskException.retry("ROLLED_BACK", "expected to commit, as noRollbackFor or dontRollbackOn asks, but with inTransaction "
@@ -161,21 +165,13 @@ final class TransactionAttributes {
             public <T> T run(Work<T> work) throws Exception {
                 return own.run(db -> {
                     try (Statement statement = db.createStatement()) {
-                        statement.execute("SET TRANSACTION ISOLATION LEVEL " + name(attribute.getIsolationLevel()).replace('_', ' '));
+                        statement.execute("SET TRANSACTION ISOLATION LEVEL "
+                                + SpringTransactions.nameOfLevel(attribute.getIsolationLevel()).replace('_', ' '));
                     }
                     return work.run(db);
                 });
             }
         };
-    }
-
-    private static String name(int level) {
-        for (Isolation isolation : Isolation.values()) {
-            if (isolation.value() == level) {
-                return isolation.name();
-            }
-        }
-        return Integer.toString(level);
     }
 
     /** The manager that Spring's proxy uses, if there is one. {@code named} is the default of its interceptor. */
@@ -197,7 +193,7 @@ final class TransactionAttributes {
         return configured == null ? beans.getBeanProvider(TransactionManager.class).getIfUnique() : configured;
     }
 
-    /** An interceptor asks its source at each call. Spring offers no other way to see a call that joins a transaction. */
+    /** An interceptor asks its source at each call. That also shows the joins that {@link JoinWatch} cannot see. */
     private record Checking(TransactionAttributes attributes, TransactionAttributeSource usual, @Nullable String manager)
             implements TransactionAttributeSource {
         @Override
@@ -208,18 +204,8 @@ final class TransactionAttributes {
         @Override
         public @Nullable TransactionAttribute getTransactionAttribute(Method method, @Nullable Class<?> type) {
             TransactionAttribute attribute = usual.getTransactionAttribute(method, type);
-            // PostgreSQL has no level below READ COMMITTED.
-            if (attribute == null || attribute.getIsolationLevel() <= TransactionDefinition.ISOLATION_READ_COMMITTED) {
-                return attribute;
-            }
-            SpringTransactions running = apart(attribute) == null ? SpringTransactions.running() : null;
-            int level = running != null && running.isJoinedBy(attributes.managerOf(attribute, type, manager))
-                    ? running.isolation() : attribute.getIsolationLevel();
-            if (level < attribute.getIsolationLevel()) {
-                String wanted = name(attribute.getIsolationLevel());
-                throw new IllegalTransactionStateException("expected the isolation level " + wanted + " for " + method.getName()
-                        + ", but it would join the inbox's transaction at " + name(level)
-                        + "; give the method with inTransaction @Transactional(isolation = " + wanted + ")");
+            if (attribute != null && apart(attribute) == null) {
+                SpringTransactions.checkJoin(attribute, method.getName(), () -> attributes.managerOf(attribute, type, manager));
             }
             return attribute;
         }

@@ -2,6 +2,8 @@ package io.github.ticketrail.spring;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Objects;
+import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 import org.springframework.transaction.ConfigurableTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
@@ -19,12 +21,16 @@ final class TransactionWatch implements TransactionExecutionListener {
     private static final TransactionWatch LISTENER = new TransactionWatch();
     private static final ThreadLocal<@Nullable Watched> INNERMOST = new ThreadLocal<>();
 
+    /** A call that has joined a transaction from inside one of another manager, and the resources that were there before it. */
+    private record Join(TransactionExecution execution, List<Object> resources) {}
+
     /** It learns of the end before any callback of the application does. */
     private static final class Watched implements TransactionSynchronization {
         private final TransactionExecution execution;
         private final @Nullable Watched outer;
         /** What was bound to the thread when it began, such as the holder of its connection. */
         private final List<Object> resources = List.copyOf(TransactionSynchronizationManager.getResourceMap().values());
+        private final List<Join> joins = new ArrayList<>();
         private boolean hasEnded;
         private boolean isSuspended;
 
@@ -33,13 +39,13 @@ final class TransactionWatch implements TransactionExecutionListener {
             this.outer = outer;
         }
 
-        boolean holds(@Nullable Object resource) {
-            return resources.stream().anyMatch(bound -> bound == resource);
+        /** Whether a transaction of another manager has begun inside this one. Only the suspension shows one that is not watched. */
+        boolean isOuter() {
+            return isSuspended || this != current();
         }
 
-        /** Whether the resource belongs to a transaction around this one. */
-        boolean inherits(@Nullable Object resource) {
-            return outer != null && outer.holds(resource);
+        @Nullable Join openJoin() {
+            return joins.stream().filter(join -> !join.execution.isCompleted()).reduce((earlier, later) -> later).orElse(null);
         }
 
         @Override
@@ -84,29 +90,74 @@ final class TransactionWatch implements TransactionExecutionListener {
         return TransactionSynchronizationManager.isActualTransactionActive() && !hasEnded(null);
     }
 
-    /** Whether this thread runs the callbacks after a commit or a rollback, other than those inside this resource's transaction. */
+    /** Whether this resource's transaction runs its callbacks after a commit or a rollback. Without one, the innermost counts. */
     static boolean hasEnded(@Nullable Object resource) {
-        Watched innermost = innermost(resource);
-        return innermost != null && innermost.hasEnded;
+        Watched owner = owner(resource);
+        Watched watched = owner == null ? current() : owner;
+        return watched != null && watched.hasEnded;
     }
 
-    /** Whether this bound resource belongs to a transaction inside which one of another manager is open. */
-    static boolean isOfOuterTransaction(@Nullable Object resource) {
-        Watched innermost = innermost(resource);
-        // Only its suspension shows a manager that is not watched. One that has ended resumes it after its callbacks.
-        return innermost != null
-                && (innermost.inherits(resource) || (innermost == current() && innermost.isSuspended && innermost.holds(resource)));
-    }
-
-    /** Skips the transactions of other managers that have ended inside that of this resource. */
-    private static @Nullable Watched innermost(@Nullable Object resource) {
-        Watched watched = current();
-        if (watched != null && !watched.isSuspended) {
-            while (watched != null && watched.hasEnded && watched.inherits(resource)) {
-                watched = watched.outer;
-            }
+    /** Notes that a call has joined this resource's transaction, which is then the innermost again until that call ends. */
+    static void joined(Object resource, TransactionExecution call) {
+        Watched owner = owner(resource);
+        if (owner != null && owner.isOuter()) {
+            owner.joins.removeIf(join -> join.execution.isCompleted());
+            owner.joins.add(new Join(call, resources()));
         }
-        return watched;
+    }
+
+    static boolean isJoinedAgain(@Nullable Object resource) {
+        Watched owner = owner(resource);
+        return owner != null && owner.openJoin() != null;
+    }
+
+    /** Whether the innermost transaction is of a manager that is not watched, inside one that is. */
+    static boolean isInUnwatched() {
+        Watched current = current();
+        return current != null && current.isSuspended;
+    }
+
+    /** The resources of other transactions that have begun inside this resource's, unless they are read-only or have ended. */
+    static List<Object> writingInside(@Nullable Object resource) {
+        Watched owner = owner(resource);
+        if (owner == null || !owner.isOuter()) {
+            return List.of();
+        }
+        Join join = owner.openJoin();
+        List<Object> before = join == null ? resourcesFrom(owner).toList() : join.resources;
+        return resources().stream().filter(other -> !contains(before, other) && isWriting(other)).toList();
+    }
+
+    private static boolean isWriting(Object resource) {
+        Watched owner = owner(resource);
+        // Spring ends the synchronization before it runs the last callbacks.
+        return owner == null
+                ? TransactionSynchronizationManager.isSynchronizationActive()
+                        && !TransactionSynchronizationManager.isCurrentTransactionReadOnly()
+                : !owner.hasEnded && !owner.execution.isReadOnly();
+    }
+
+    /** All that this thread's transactions have bound, also if they are suspended. */
+    private static List<Object> resources() {
+        return Stream.concat(TransactionSynchronizationManager.getResourceMap().values().stream(), resourcesFrom(current())).toList();
+    }
+
+    private static Stream<Object> resourcesFrom(@Nullable Watched inner) {
+        return outwardsFrom(inner).flatMap(watched -> watched.resources.stream());
+    }
+
+    /** The transaction that has bound a resource. Those inside it only found it there. */
+    private static @Nullable Watched owner(@Nullable Object resource) {
+        return outwardsFrom(current()).filter(watched -> contains(watched.resources, resource))
+                .reduce((inner, outer) -> outer).orElse(null);
+    }
+
+    private static Stream<Watched> outwardsFrom(@Nullable Watched inner) {
+        return Stream.iterate(inner, Objects::nonNull, watched -> watched.outer);
+    }
+
+    private static boolean contains(List<Object> resources, @Nullable Object resource) {
+        return resources.stream().anyMatch(bound -> bound == resource);
     }
 
     /** Skips a transaction of whose end no listener was told. */
@@ -120,9 +171,11 @@ final class TransactionWatch implements TransactionExecutionListener {
 
     @Override
     public void afterBegin(TransactionExecution execution, @Nullable Throwable failure) {
-        if (failure == null && execution.isNewTransaction() && TransactionSynchronizationManager.isSynchronizationActive()) {
+        if (failure == null && execution.isNewTransaction()) {
             Watched watched = new Watched(execution, current());
-            TransactionSynchronizationManager.registerSynchronization(watched);
+            if (TransactionSynchronizationManager.isSynchronizationActive()) {
+                TransactionSynchronizationManager.registerSynchronization(watched);
+            }
             INNERMOST.set(watched);
         }
     }

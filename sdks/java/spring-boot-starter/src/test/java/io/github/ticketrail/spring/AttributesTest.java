@@ -13,6 +13,7 @@ import io.github.ticketrail.client.Outbox;
 import io.github.ticketrail.client.OutboxException;
 import io.github.ticketrail.client.Saga;
 import io.github.ticketrail.client.SagaInfo;
+import io.github.ticketrail.client.TaskException;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
@@ -78,6 +79,16 @@ class AttributesTest {
             return sell();
         }
 
+        @Transactional(timeout = 0)
+        String sellAtOnce() {
+            return sell();
+        }
+
+        @Transactional(timeout = 600)
+        void dawdle() {
+            jdbc.execute("SELECT pg_sleep(30)");
+        }
+
         @Transactional(isolation = Isolation.SERIALIZABLE, propagation = Propagation.REQUIRES_NEW)
         String sellApart() {
             return sell();
@@ -91,10 +102,28 @@ class AttributesTest {
 
     static class Office implements Refunds {
         private final Seats seats;
+        private final PlatformTransactionManager manager;
         private final CountDownLatch counted = new CountDownLatch(2);
 
-        Office(Seats seats) {
+        Office(Seats seats, PlatformTransactionManager manager) {
             this.seats = seats;
+            this.manager = manager;
+        }
+
+        /** The words are a propagation and an isolation level. */
+        @Transactional(isolation = Isolation.REPEATABLE_READ)
+        @TicketrailListener(value = "${q}.template", inTransaction = true)
+        String byTemplate(String words) {
+            TransactionTemplate template = new TransactionTemplate(manager);
+            template.setPropagationBehaviorName("PROPAGATION_" + words.split(" ")[0]);
+            template.setIsolationLevelName("ISOLATION_" + words.split(" ")[1]);
+            return template.execute(status -> seats.sell());
+        }
+
+        @Transactional(timeoutString = "${seconds}")
+        @TicketrailListener(value = "${q}.bounded", inTransaction = true)
+        void bounded() {
+            seats.dawdle();
         }
 
         @Transactional(isolation = Isolation.SERIALIZABLE)
@@ -114,7 +143,12 @@ class AttributesTest {
 
         @TicketrailListener(value = "${q}.plain", inTransaction = true)
         String plain(String how) {
-            return how.equals("joining") ? seats.sellSerializably() : how.equals("apart") ? seats.sellApart() : seats.sell();
+            return switch (how) {
+                case "joining" -> seats.sellSerializably();
+                case "apart" -> seats.sellApart();
+                case "at once" -> seats.sellAtOnce();
+                default -> seats.sell();
+            };
         }
 
         @Transactional(timeoutString = "${seconds}")
@@ -156,6 +190,14 @@ class AttributesTest {
             }
         }
 
+        @Transactional(noRollbackFor = RuntimeException.class)
+        @TicketrailListener(value = "${q}.verdict", inTransaction = true)
+        void verdict(String how) {
+            seats.sell();
+            TaskException soldOut = TaskException.permanent("SOLD_OUT", "no seat");
+            throw how.equals("wrapped") ? new IllegalStateException(soldOut) : soldOut;
+        }
+
         @jakarta.transaction.Transactional(dontRollbackOn = NoSuchElementException.class)
         @TicketrailListener(value = "${q}.jakarta", inTransaction = true)
         void jakarta(String how) throws Exception {
@@ -183,19 +225,21 @@ class AttributesTest {
             RAIL.apply("""
                     queues: { Q.plain: { outcome_retention: 1h }, Q.timed: { outcome_retention: 1h },
                               Q.nested: { outcome_retention: 1h }, Q.checked: { outcome_retention: 1h },
-                              Q.lenient: { outcome_retention: 1h }, Q.jakarta: { outcome_retention: 1h } }
+                              Q.lenient: { outcome_retention: 1h }, Q.jakarta: { outcome_retention: 1h },
+                              Q.template: { outcome_retention: 1h }, Q.bounded: { outcome_retention: 1h },
+                              Q.verdict: { outcome_retention: 1h } }
                     sagas:
                       Q:
                         deadline: 15m
                         steps: [{ name: sell, queue: Q.step, undo: Q.step, retry: { max_attempts: 1 } }, { name: paid, signal: true }]
                     """.replace("Q", name));
-            manager = manager();
             context.getEnvironment().getPropertySources()
                     .addFirst(new MapPropertySource("test", Map.of("ticketrail.addr", RAIL.address(), "q", name, "seconds", "2")));
             context.registerBean(DataSource.class, () -> database);
-            context.registerBean(PlatformTransactionManager.class, () -> manager);
+            context.registerBean(PlatformTransactionManager.class, this::manager);
             context.register(Application.class);
             context.refresh();
+            manager = context.getBean(PlatformTransactionManager.class);
             seats = context.getBean(Seats.class);
         }
 
@@ -250,6 +294,39 @@ class AttributesTest {
         }
 
         @Test
+        void aTemplateThatWouldJoinAtALowerLevelIsRefusedOnlyInAHandler() {
+            for (String propagation : List.of("REQUIRED", "SUPPORTS", "MANDATORY")) {
+                assertThat(handled("template", propagation + " SERIALIZABLE").failure().orElseThrow().text())
+                        .contains("isolation level SERIALIZABLE", "at REPEATABLE_READ");
+            }
+            assertSold(0);
+            for (String level : List.of("DEFAULT", "READ_COMMITTED", "REPEATABLE_READ")) {
+                assertThat(handled("template", "REQUIRED " + level).output(String.class)).contains("repeatable read");
+            }
+            assertThat(handled("template", "REQUIRES_NEW SERIALIZABLE").output(String.class)).contains("serializable");
+            in(outer -> {}, () -> in(
+                    inner -> inner.setIsolationLevel(TransactionDefinition.ISOLATION_SERIALIZABLE),
+                    () -> assertThat(seats.sell()).isEqualTo("read committed")));
+        }
+
+        @Test
+        void aCallThatJoinsHasTheTimeoutOfTheHandlerAsOfAnyOuterTransaction() {
+            assertThatThrownBy(seats::sellAtOnce).hasMessageMatching("(?is).*(timed out|timeout).*");
+            in(outer -> {}, seats::sellAtOnce);
+            assertThat(handled("plain", "at once").failure()).isEmpty();
+            assertSold(2);
+            assertThat(handled("bounded", "").failure().orElseThrow().text()).containsAnyOf("canceling statement", "timed out");
+        }
+
+        @Test
+        void aVerdictThatMatchesNoRollbackForStays() {
+            for (String how : List.of("", "wrapped")) {
+                assertThat(handled("verdict", how).failure().orElseThrow().code()).isEqualTo("SOLD_OUT");
+            }
+            assertSold(0);
+        }
+
+        @Test
         void theOutboxRefusesAReadOnlyTransaction() {
             assertThatThrownBy(() -> in(transaction -> transaction.setReadOnly(true), seats::sell))
                     .isInstanceOf(OutboxException.class).hasMessageContaining("read-only");
@@ -300,7 +377,7 @@ class AttributesTest {
             in(outer -> {}, () -> {
                 billing.executeWithoutResult(inner -> {
                     assertThatThrownBy(seats::sell).isInstanceOf(IllegalTransactionStateException.class)
-                            .hasMessageContainingAll("innermost", "REQUIRES_NEW");
+                            .hasMessageContainingAll("innermost", "joins the outer one");
                     seats.sellApart();
                 });
                 seats.sell();

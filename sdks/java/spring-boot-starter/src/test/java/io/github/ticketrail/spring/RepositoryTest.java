@@ -121,6 +121,18 @@ class RepositoryTest {
             Booking booking = new Booking();
             booking.id = id;
             entities.persist(booking);
+            // Its deferred check needs the booking, which JPA has not written yet.
+            jdbc().update("INSERT INTO tickets VALUES (?)", id);
+            TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                @Override
+                public void beforeCommit(boolean readOnly) {
+                    jdbc().update("INSERT INTO booking VALUES ('callback')");
+                }
+            });
+        }
+
+        private JdbcTemplate jdbc() {
+            return new JdbcTemplate(beans.getBean(DataSource.class));
         }
     }
 
@@ -132,7 +144,8 @@ class RepositoryTest {
         sql.execute("""
                 CREATE TABLE booking (id text PRIMARY KEY, note text);
                 CREATE SCHEMA tenant;
-                CREATE TABLE tenant.booking (LIKE booking);
+                CREATE TABLE tenant.booking (LIKE booking INCLUDING ALL);
+                CREATE TABLE tenant.tickets (booking text REFERENCES tenant.booking INITIALLY DEFERRED);
                 CREATE TABLE tenant.ticketrail_inbox (LIKE ticketrail_inbox INCLUDING ALL)""");
         RAIL.apply("""
                 queues: { repositories.plain: { outcome_retention: 1h }, repositories.serializable: { outcome_retention: 1h },
@@ -185,7 +198,7 @@ class RepositoryTest {
     void entitiesAreFlushedUnderTheHandlersSearchPathAndTheInboxKeepsItsOwn() {
         int markers = rows("public.ticketrail_inbox");
         assertThat(handled("tenant", "b-1").failure()).isEmpty();
-        assertThat(sql.queryForList("SELECT id FROM tenant.booking", String.class)).containsExactly("b-1");
+        assertThat(sql.queryForList("SELECT id FROM tenant.booking", String.class)).containsExactlyInAnyOrder("b-1", "callback");
         assertThat(rows("public.booking")).isZero();
         assertThat(rows("public.ticketrail_inbox")).isEqualTo(markers + 1);
         assertThat(rows("tenant.ticketrail_inbox")).isZero();
