@@ -14,8 +14,10 @@ const BIGINT = `bigint-${randomUUID()}:`;
 const QUOTED_BIGINT = new RegExp(`"${BIGINT}(-?\\d+)"`, "g");
 const STRING_OR_LONG_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]{15,}/g;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
+/** Any other number has the value with which it is written again. */
+const LONG_OR_EXPONENT = /[\d.]{16}|\d[eE][+-]?\d+\s*(?:[,\]}]|$)/;
 
-// A program may give BigInt a `toJSON`, which is meant for its own bigints. These tell them from those that `parse` has made.
+// A program may give BigInt a `toJSON`, which is meant for its own bigints. These tell them from untyped integers of a body.
 const parsedIn = new WeakMap<object, Set<bigint>>();
 const parsedInJob = new AsyncLocalStorage<Set<bigint>>();
 
@@ -23,7 +25,7 @@ function hasBigintToJson(): boolean {
   return "toJSON" in BigInt.prototype;
 }
 
-/** Runs a job. An integer that it parses is written as a number again, even if it is copied to another object. */
+/** Runs a job. An untyped integer that it parses is written as a number again, even if it is copied to another object. */
 export function rememberingIntegers<T>(job: () => T): T {
   return hasBigintToJson() ? parsedInJob.run(new Set(), job) : job();
 }
@@ -80,7 +82,7 @@ function tagOf(value: unknown): string {
 }
 
 /** An integer is a number only if that is written with the same digits again. JavaScript's own large numbers are. */
-function isNumber(token: string): boolean {
+export function keepsDigits(token: string): boolean {
   return !/^-?\d+$/.test(token) || String(Number(token)) === token;
 }
 
@@ -88,52 +90,53 @@ function isNumber(token: string): boolean {
 export function parse(text: string): unknown {
   const value: unknown = JSON.parse(text);
   if (!/\d{16}/.test(text)) return value;
-  const marked = text.replace(STRING_OR_LONG_NUMBER, (token) => (isNumber(token) ? token : `"${BIGINT}${token}"`));
+  const marked = text.replace(STRING_OR_LONG_NUMBER, (token) => (keepsDigits(token) ? token : `"${BIGINT}${token}"`));
   if (marked.length === text.length) return value;
   return JSON.parse(marked, function (this: object, _, read: unknown) {
-    if (typeof read !== "string" || !read.startsWith(BIGINT)) return read;
-    const integer = BigInt(read.slice(BIGINT.length));
-    parsedInJob.getStore()?.add(integer);
-    parsedIn.set(this, (parsedIn.get(this) ?? new Set<bigint>()).add(integer));
-    return integer;
+    return isMarked(read) ? exactInteger(read.slice(BIGINT.length), this) : read;
   });
 }
 
-/** A number that `parse` makes a whole number of another value: 2 ** 60 is written as 1152921504606847000, which is 24 more. */
-export interface Rounded {
-  path: string[];
-  text: string;
-  number: number;
-  /** For an integer, its exact value. For a fraction, a number on its side of `number`. */
-  closer: bigint | number;
+function isMarked(read: unknown): read is string {
+  return typeof read === "string" && read.startsWith(BIGINT);
 }
 
-/** Finds those numbers in valid JSON. */
-export function roundedIn(text: string): Rounded[] {
-  if (!/[\d.]{16}|\d[eE][+-]?\d+\s*(?:[,\]}]|$)/.test(text)) return [];
-  const marked = text.replace(STRING_OR_NUMBER, (token) => (closerTo(token) === undefined ? token : `"${BIGINT}${token}"`));
-  const found: Rounded[] = [];
-  const search = (value: unknown, path: string[]): void => {
-    if (typeof value === "string" && value.startsWith(BIGINT)) {
-      const token = value.slice(BIGINT.length);
-      found.push({ path, text: token, number: Number(token), closer: closerTo(token) ?? NaN });
-    } else if (typeof value === "object" && value !== null) {
-      for (const [key, part] of Object.entries(value)) search(part, [...path, key]);
+/** An untyped integer in `holder`. It is written as a number again. */
+export function exactInteger(token: string, holder: object): bigint {
+  const integer = BigInt(token);
+  parsedInJob.getStore()?.add(integer);
+  parsedIn.set(holder, (parsedIn.get(holder) ?? new Set<bigint>()).add(integer));
+  return integer;
+}
+
+/** What a caller knows of each place in a value. */
+export interface Places<P> {
+  top: P;
+  /** The place of `holder[key]`, given that of `holder`. */
+  inside(place: P, holder: Record<string, unknown>, key: string): P;
+}
+
+/** Parses JSON, with what `read` makes of each number and its text. */
+export function parseWith<P>(
+  text: string,
+  places: Places<P>,
+  read: (number: number, token: string, place: P, holder: object) => unknown,
+): unknown {
+  const root: Record<string, unknown> = { value: JSON.parse(text) };
+  if (LONG_OR_EXPONENT.test(text)) {
+    const mark = (token: string) => (token.startsWith('"') || !LONG_OR_EXPONENT.test(token) ? token : `"${BIGINT}${token}"`);
+    root.value = JSON.parse(text.replace(STRING_OR_NUMBER, mark));
+  }
+  // A list, since a body may be nested deeper than the stack allows.
+  const holders: [Record<string, unknown>, P][] = [[root, places.top]];
+  for (const [holder, outer] of holders) {
+    for (const [key, part] of Object.entries(holder)) {
+      const token = typeof part === "number" ? String(part) : isMarked(part) ? part.slice(BIGINT.length) : undefined;
+      if (token === undefined && (typeof part !== "object" || part === null)) continue;
+      const place = holder === root ? outer : places.inside(outer, holder, key);
+      if (token === undefined) holders.push([part as Record<string, unknown>, place]);
+      else holder[key] = read(typeof part === "number" ? part : Number(token), token, place, holder);
     }
-  };
-  if (marked.length > text.length) search(JSON.parse(marked), []);
-  return found;
-}
-
-function closerTo(token: string): bigint | number | undefined {
-  const number = Number(token);
-  if (!Number.isInteger(number) || !isNumber(token)) return undefined;
-  const [, minus = "", whole = "", fraction = "", exponent = "0"] = /^(-?)(\d+)\.?(\d*)(?:e(.*))?$/i.exec(token) ?? [];
-  const [digits, point] = [whole + fraction, Math.max(whole.length + Number(exponent), 0)];
-  if (!/[1-9]/.test(digits)) return undefined;
-  const truncated = BigInt(`${minus}0${digits.slice(0, point).padEnd(point, "0")}`);
-  const isSame = truncated === BigInt(number);
-  if (!/[1-9]/.test(digits.slice(point))) return isSame ? undefined : truncated;
-  const step = Math.max(Math.abs(number) * Number.EPSILON, Number.MIN_VALUE);
-  return isSame === (minus === "") ? number + step : number - step;
+  }
+  return root.value;
 }

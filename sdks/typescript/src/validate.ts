@@ -1,10 +1,10 @@
-// Checks a body with a Standard Schema. Such a schema cannot be asked for a field's type, so it is tried with each form of a number.
-
-import { types } from "node:util";
+// Checks a body with a Standard Schema. A result that the schema has accepted is never replaced by that of another run.
 
 import type { StandardSchema } from "./body.js";
+import { declaredAt, declaredBy, formOf } from "./declared.js";
 import { textOf } from "./errors.js";
-import { parse, roundedIn, type Rounded } from "./json.js";
+import { keepsDigits, type Places } from "./json.js";
+import { readNumbers, roundedIn, type Form, type Reading } from "./numbers.js";
 
 /** A schema has thrown its cause instead of judging the body, as when a refinement cannot reach a database. */
 export class SchemaFailure extends Error {}
@@ -12,101 +12,54 @@ export class SchemaFailure extends Error {}
 type Validated<T> = Awaited<ReturnType<StandardSchema<T>["~standard"]["validate"]>>;
 type Issue = NonNullable<Validated<unknown>["issues"]>[number];
 
-/** What a schema has said, or thrown. */
-type Outcome<T> = Validated<T> | { readonly issues: readonly Issue[]; readonly failure: SchemaFailure };
+const PATHS: Places<string> = { top: "", inside: (path, _, key) => path + JSON.stringify(key) };
 
 export function check<T>(schema: StandardSchema<T>, value: unknown): T | Promise<T> {
-  const outcome = attempt(schema, value);
-  return outcome instanceof Promise ? outcome.then(valid) : valid(outcome);
+  return then(attempt(schema, value), (outcome) => valid(outcome));
 }
 
-/** A field that the schema leaves a number is one, as without a schema. An integer type gets the exact value, or refuses. */
+/** Each number has the form that its declared type takes. */
 export function checkJson<T>(schema: StandardSchema<T>, text: string): T | Promise<T> {
-  const value = parse(text);
-  const rounded = roundedIn(text);
-  return rounded.length === 0 ? check(schema, value) : checkRounded(schema, text, rounded);
+  const top = declaredBy(schema);
+  const reading = readNumbers(text, { top: top ?? [], inside: declaredAt }, formOf);
+  return then(attempt(schema, reading.value), (outcome) =>
+    outcome.issues && !top ? checkAgain(schema, text, outcome.issues) : valid(outcome, reading),
+  );
 }
 
-async function checkRounded<T>(schema: StandardSchema<T>, text: string, rounded: Rounded[]): Promise<T> {
-  const attemptWith = (closer: Rounded[]) => attempt(schema, withCloser(parse(text), closer));
-  const integers = rounded.filter(({ closer }) => typeof closer === "bigint");
-  const fractions = rounded.filter(({ closer }) => typeof closer === "number");
-
-  // Numbers come first. Where the schema rejects one, it gets the bigint.
-  let outcome = await attemptWith([]);
-  const exact = new Set(integers.filter(isRejectedIn(outcome)));
-  if (exact.size > 0) outcome = await attemptWith([...exact]);
-  let value = valid(outcome);
-
-  // It also gets the bigint where it has converted the number, except for the fields that then reject it.
-  const isKept = isKeptIn(value);
-  let converted = integers.filter((one) => !exact.has(one) && !isKept(one));
-  for (let round = 0; round < 2 && converted.length > 0; round++) {
-    outcome = await attemptWith([...exact, ...converted]);
-    if (!outcome.issues) {
-      value = outcome.value;
-      for (const one of converted) exact.add(one);
-    }
-    const isRejected = isRejectedIn(outcome);
-    converted = converted.filter((one) => !exact.has(one) && !isRejected(one));
+/** A schema that cannot be read shows a type only by rejecting a number. There it gets a bigint for a number, or the reverse. */
+async function checkAgain<T>(schema: StandardSchema<T>, text: string, issues: readonly Issue[]): Promise<T> {
+  const rejected = new Set(issues.map((issue) => pathOf(issue).reduce((path, key) => PATHS.inside(path, {}, key), PATHS.top)));
+  const tried = new Set<Form>();
+  const readWith = (forBigint: Form) =>
+    readNumbers(text, PATHS, (path, token) => {
+      if (!rejected.has(path)) return "untyped";
+      const form = keepsDigits(token) ? "bigint" : forBigint;
+      tried.add(form);
+      return form;
+    });
+  const reading = readWith("double");
+  // A type that rejects fractions is an integer type, and must not get a rounded value.
+  if (tried.size === 0 || (tried.has("double") && (await attempt(schema, readWith("fraction").value)).issues)) {
+    return valid<T>({ issues });
   }
-
-  const [leaves, isStillKept] = [leavesOf(value), isKeptIn(value)];
-  let wrong = rounded.find((one) => !exact.has(one) && leaves.has(BigInt(one.number)) && !isStillKept(one));
-  if (wrong && "failure" in outcome) throw outcome.failure;
-  // A fraction that is rounded to a whole number must not pass for an integer.
-  if (!wrong && fractions.length > 0) {
-    const probed = await attemptWith([...exact, ...fractions]);
-    if (!("failure" in probed)) wrong = fractions.find(isRejectedIn(probed));
-  }
-  return wrong ? valid({ issues: [{ path: wrong.path, message: `${wrong.text} would be rounded` }] }) : value;
+  const outcome = await attempt(schema, reading.value);
+  return outcome.issues ? valid<T>({ issues }) : valid(outcome, reading);
 }
 
-function withCloser(value: unknown, numbers: Rounded[]): unknown {
-  const root = { value };
-  for (const { path, closer } of numbers) {
-    const keys = ["value", ...path];
-    const last = keys.pop() ?? "";
-    (at(root, keys) as Record<string, unknown>)[last] = closer;
-  }
-  return root.value;
+function then<A, B>(value: A | Promise<A>, next: (value: A) => B | Promise<B>): B | Promise<B> {
+  return value instanceof Promise ? value.then(next) : next(value);
 }
 
-function at(value: unknown, path: readonly string[]): unknown {
-  return path.reduce((part, key) => (part as Record<string, unknown> | null | undefined)?.[key], value);
-}
-
-/** Whether an issue is about a number, or about something that holds it. */
-function isRejectedIn({ issues = [] }: Outcome<unknown>): (one: Rounded) => boolean {
-  const places = new Set(issues.map((issue) => JSON.stringify(pathOf(issue))));
-  return ({ path }) => [...path, ""].some((_, length) => places.has(JSON.stringify(path.slice(0, length))));
-}
-
-/** Whether a schema's result still has a number: in its place, or moved to another. */
-function isKeptIn(result: unknown): (one: Rounded) => boolean {
-  const leaves = leavesOf(result);
-  return ({ path, number }) => {
-    const there = at(result, path);
-    return there === undefined ? leaves.has(number) && !leaves.has(BigInt(number)) : there === number;
+function attempt<T>(schema: StandardSchema<T>, value: unknown): Validated<T> | Promise<Validated<T>> {
+  const fail = (cause: unknown): never => {
+    throw new SchemaFailure(textOf(cause), { cause });
   };
-}
-
-function leavesOf(value: unknown): Set<unknown> {
-  const found = new Set([value]);
-  for (const part of found) {
-    if (typeof part !== "object" || part === null || ArrayBuffer.isView(part)) continue;
-    for (const inner of types.isMap(part) || types.isSet(part) ? part : Object.values(part)) found.add(inner);
-  }
-  return found;
-}
-
-function attempt<T>(schema: StandardSchema<T>, value: unknown): Outcome<T> | Promise<Outcome<T>> {
-  const failed = (cause: unknown) => ({ issues: [{ message: "" }], failure: new SchemaFailure(textOf(cause), { cause }) });
   try {
     const result = validate(schema, value);
-    return result instanceof Promise ? result.catch(failed) : result;
+    return result instanceof Promise ? result.catch(fail) : result;
   } catch (cause) {
-    return failed(cause);
+    return fail(cause);
   }
 }
 
@@ -121,14 +74,14 @@ function validate<T>(schema: StandardSchema<T>, value: unknown): Validated<T> | 
   return (schema as Zod<T>).safeParseAsync(value).then(({ data, error }) => (error ? { issues: error.issues } : { value: data }));
 }
 
-function valid<T>(outcome: Outcome<T>): T {
-  if (!outcome.issues) return outcome.value;
-  if ("failure" in outcome) throw outcome.failure;
-  const issues = outcome.issues.map((issue) => {
+function valid<T>(outcome: Validated<T>, reading?: Reading): T {
+  const rounded = outcome.issues ? reading?.withheld[0] : reading && roundedIn(outcome.value, reading);
+  if (!outcome.issues && rounded === undefined) return outcome.value;
+  const issues = Array.from(outcome.issues ?? [], (issue) => {
     const place = pathOf(issue).join(".");
     return place === "" ? issue.message : `${place}: ${issue.message}`;
   });
-  throw new Error(issues.join("; "));
+  throw new Error([...(rounded === undefined ? [] : [`${rounded} would be rounded`]), ...issues].join("; "));
 }
 
 function pathOf({ path = [] }: Issue): string[] {

@@ -6,7 +6,9 @@ import { deserialize, serialize } from "node:v8";
 
 import { MemoryInbox, progressOf, TaskError, type Call, type Codec, type Decode, type Task } from "@ticketrail/client";
 import { runHandler, runStep, TestServer } from "@ticketrail/client/testing";
+import * as v from "valibot";
 import { z } from "zod";
+import { z as z3 } from "zod/v3";
 
 import { RUNNERS, type Declaration } from "./application.js";
 import { QUIET } from "./support.js";
@@ -127,7 +129,7 @@ it("a schema gets the exact value, or refuses the message", async () => {
   const decimal = z.string().regex(/^\d+\.\d+$/);
   assert.equal(await decoded('"16.7983193277310924"', decimal), "16.7983193277310924");
   const refused: [string, Decode<unknown>][] = [
-    ["9007199254740993", z.number()],
+    ["9007199254740993", z.int()],
     ["19.99", z.int()],
     ["19.99", z.coerce.bigint()],
     ["16.7983193277310924", decimal],
@@ -155,6 +157,85 @@ it("each field of a schema gets its own form of a large integer", async () => {
   for (const [json, schema, expected] of rows) assert.deepEqual(await decoded(json, schema), expected, json);
 });
 
+/** A schema of a library whose definitions the SDK cannot read. */
+const foreign = (schema: z3.ZodTypeAny) => ({
+  "~standard": { validate: (value: unknown) => schema["~standard"].validate(value) },
+});
+
+/** In each library: a double, an integer, a bigint and anything. */
+const TYPES: Record<string, Decode<unknown>[]> = {
+  "Zod 4": [z.number(), z.int(), z.bigint(), z.unknown()].map((type) => z.object({ a: z.array(type.nullable()) })),
+  "Zod 3": [z3.number(), z3.number().int(), z3.bigint(), z3.unknown()].map((type) => z3.object({ a: z3.array(type.nullable()) })),
+  Valibot: [v.number(), v.pipe(v.number(), v.integer()), v.bigint(), v.unknown()].map((type) =>
+    v.object({ a: v.array(v.nullable(type)) }),
+  ),
+  another: [z3.number(), z3.number().int(), z3.bigint(), z3.unknown()].map((type) => foreign(z3.object({ a: z3.array(type) }))),
+};
+
+it("the declared type decides, whatever the digits", async () => {
+  for (const [library, schemas] of Object.entries(TYPES)) {
+    const read = (digits: string) => Promise.all(schemas.map((schema) => decoded(`{"a": [${digits}]}`, schema)));
+    const all = (...values: unknown[]) => values.map((value) => (value === "DECODE" ? value : { a: [value] }));
+    assert.deepEqual(await read("5"), all(5, 5, 5n, 5), library);
+    assert.deepEqual(await read("19.99"), all(19.99, "DECODE", "DECODE", 19.99), library);
+    for (const exact of [9007199254740993n, 1767203233123456789n]) {
+      assert.deepEqual(await read(String(exact)), all(Number(exact), "DECODE", exact, exact), library);
+    }
+    // A number is written with these digits again. Only Zod 4 ends its integers at 2^53.
+    for (const exact of [9007199254740994n, 10n ** 18n, 1767203233123000000n]) {
+      const number = Number(exact);
+      assert.deepEqual(await read(String(exact)), all(number, library === "Zod 4" ? "DECODE" : number, exact, number), library);
+    }
+  }
+});
+
+it("a schema that accepts anything in place of its type still gets that type", async () => {
+  const toDate = (ns: unknown) => (typeof ns === "number" ? new Date(ns / 1e6) : undefined);
+  const toCents = (euros: unknown) => (typeof euros === "number" ? BigInt(euros * 100) : euros);
+  for (const digits of ["1767203233123000000", "1767203233123456789"]) {
+    const ns = Number(digits);
+    const rows: [Decode<unknown>, unknown][] = [
+      [z.number().catch(0), ns],
+      [
+        z
+          .number()
+          .catch(0)
+          .transform((n) => n / 1e6),
+        ns / 1e6,
+      ],
+      [z3.number().catch(0), ns],
+      [v.fallback(v.number(), 0), ns],
+      [z.bigint().catch(0n), BigInt(digits)],
+      [z.preprocess(toDate, z.date().optional()), toDate(ns)],
+      [z3.preprocess(toDate, z3.date().optional()), toDate(ns)],
+      [v.pipe(v.unknown(), v.transform(toDate), v.optional(v.date())), toDate(ns)],
+      [z.preprocess((id) => BigInt(id as number), z.bigint()), BigInt(digits)],
+    ];
+    for (const [index, [schema, expected]] of rows.entries())
+      assert.deepEqual(await decoded(digits, schema), expected, `row ${index}`);
+  }
+  assert.equal(await decoded("5", z.preprocess(toCents, z.bigint())), 500n);
+});
+
+it("a number has the type of its own branch, and its schema runs once", async () => {
+  const [digits, exact] = ["1767203233123456789", 1767203233123456789n];
+  let runs = 0;
+  const Event = z.discriminatedUnion("is", [
+    z.object({ is: z.literal("time"), n: z.number() }),
+    z.object({ is: z.enum(["id"]), n: z.bigint() }),
+  ]);
+  const events = z.array(Event).refine(() => ++runs);
+  const got = await decoded(`[{"is": "time", "n": ${digits}}, {"is": "id", "n": ${digits}}, {"is": "id", "n": 5}]`, events);
+  assert.deepEqual([(got as { n: unknown }[]).map(({ n }) => n), runs], [[Number(exact), exact, 5n], 1]);
+  assert.deepEqual(await decoded(`[5, ${digits}]`, z.array(z.union([z.bigint(), z.number()]))), [5, exact]);
+  const Tree: z.ZodType = z.lazy(() => z.union([z.bigint(), z.record(z.string(), Tree)]));
+  assert.deepEqual(await decoded('{"a": {"b": 5}}', Tree), { a: { b: 5n } });
+  assert.deepEqual(await decoded(`{"a": ${digits}, "b": ${digits}}`, z.looseObject({ a: z.number() })), {
+    a: Number(exact),
+    b: exact,
+  });
+});
+
 it("a toJSON of BigInt applies only to the program's own bigints", async (t) => {
   const toJSON = function (this: bigint) {
     return this.toString();
@@ -164,6 +245,11 @@ it("a toJSON of BigInt applies only to the program's own bigints", async (t) => 
   const [sent, id] = [Buffer.from('{"id": 9007199254740993}'), 9007199254740993n];
   const { output } = await runHandler((body: { id: bigint }) => [body, { copy: body.id }, body.id + 2n, 7n], sent);
   assert.deepEqual(output, [{ id }, { copy: id }, "9007199254740995", "7"]);
+  // A field that is declared as a bigint is the program's own, whatever its digits.
+  const ids = await runHandler(echo, Buffer.from("[5, 9007199254740993, 9007199254740994]"), {
+    decode: z.array(z.coerce.bigint()),
+  });
+  assert.deepEqual(ids.output, ["5", "9007199254740993", "9007199254740994"]);
   // This is parsed and sent outside any job.
   const result = (await runHandler(echo, sent)).output;
   assert.deepEqual((await runHandler(echo, result)).output, { id });

@@ -1,0 +1,179 @@
+// Which type a schema declares for each number. Standard Schema has no way to ask, so this reads the definitions of Zod 3, Zod 4
+// and Valibot, and runs none of the user's checks or transforms.
+
+import type { Form } from "./numbers.js";
+
+/** The fields of a definition that matter here, in any of those libraries. Where they hold schemas, they are `object`s. */
+interface Definition {
+  type?: unknown;
+  typeName?: string;
+  coerce?: boolean;
+  format?: string;
+  checks?: { kind?: string; _zod?: { def: { format?: string } } }[];
+  kind?: string;
+  pipe?: Definition[];
+  effect?: { type: string };
+  getter?: () => object;
+  innerType?: object;
+  wrapped?: object;
+  schema?: object;
+  in?: object;
+  out?: object;
+  left?: object;
+  right?: object;
+  options?: unknown[];
+  shape?: Fields | (() => Fields);
+  entries?: Fields;
+  catchall?: object;
+  unknownKeys?: string;
+  element?: object;
+  item?: object;
+  items?: object[];
+  rest?: object | null;
+  valueType?: object;
+  value?: unknown;
+  values?: object;
+  literal?: unknown;
+}
+
+type Fields = Record<string, object>;
+
+/** The types that a value may have, without wrappers such as `optional`. A union gives several, and a field that is dropped none. */
+export type Declared = readonly Definition[];
+
+/** Takes any value, as `unknown` does. */
+const UNTYPED: Definition = { type: "untyped" };
+/** Code of the user's sees the value first. The types beside this one are those of its result. */
+const FUNCTION: Definition = { type: "function" };
+
+const OBJECTS = new Set(["object", "loose_object", "strict_object", "object_with_rest"]);
+const TUPLES = new Set(["tuple", "loose_tuple", "strict_tuple", "tuple_with_rest"]);
+const LITERALS = new Set(["literal", "enum", "nativeenum", "picklist"]);
+const UNIONS = new Set(["union", "discriminatedunion", "variant", "intersect"]);
+const OTHERS = ["array", "record", "string", "template_literal", "boolean", "null", "undefined", "void", "never"];
+const TYPED = new Set([...OBJECTS, ...TUPLES, ...LITERALS, ...OTHERS]);
+
+const known = new WeakMap<object, Declared>();
+
+/** The types of a whole body; `undefined` for a schema of another library. */
+export function declaredBy(schema: { "~standard": object }): Declared | undefined {
+  const { vendor } = schema["~standard"] as { vendor?: unknown };
+  const isReadable = (vendor === "zod" || vendor === "valibot") && nameOf(definitionOf(schema)) !== "";
+  return isReadable ? typesOf(schema) : undefined;
+}
+
+/** The types of `holder[key]`, given those of the object or array `holder`. */
+export function declaredAt(types: Declared, holder: Record<string, unknown>, key: string): Declared {
+  if (types.length === 1) return partOf(types[0]!, holder, key);
+  // A function may change the fields that tell a union's branches apart.
+  const branches = types.includes(FUNCTION) ? types : types.filter((type) => mayBeBranch(type, holder));
+  return [...new Set(branches.flatMap((type) => partOf(type, holder, key)))];
+}
+
+/** Where the types disagree, the number is as without a schema. */
+export function formOf(types: Declared): Form {
+  const forms = new Set(types.flatMap(formsOf));
+  const isConverted = types.includes(FUNCTION);
+  if (forms.size === 0 || forms.has("untyped")) return "untyped";
+  if (!forms.has("bigint")) return forms.has("double") || isConverted ? "double" : "integer";
+  if (forms.size > 1) return "untyped";
+  return isConverted ? "bigintIfLarge" : "bigint";
+}
+
+function formsOf(type: Definition): Form[] {
+  const name = nameOf(type);
+  if (type === UNTYPED) return ["untyped"];
+  if (name === "bigint") return ["bigint"];
+  if (name === "number" || name === "date") return [isInteger(type) ? "integer" : "double"];
+  if (!LITERALS.has(name)) return [];
+  return valuesOf(type).flatMap((value) => (typeof value === "bigint" ? "bigint" : typeof value === "number" ? "double" : []));
+}
+
+function isInteger(type: Definition): boolean {
+  for (const step of stepsOf(type)) {
+    if (step.kind === "transformation") break;
+    if (step.type === "integer" || step.type === "safe_integer") return true;
+  }
+  return [type.format, ...(type.checks ?? []).map((check) => check.kind ?? check._zod?.def.format)].some((format) =>
+    format?.includes("int"),
+  );
+}
+
+function typesOf(schema: object | null | undefined): Declared {
+  if (!schema) return [];
+  let types = known.get(schema);
+  if (!types) {
+    // A lazy schema may lead back to itself.
+    known.set(schema, [UNTYPED]);
+    known.set(schema, (types = unwrapped(definitionOf(schema))));
+  }
+  return types;
+}
+
+function unwrapped(type: Definition): Declared {
+  const name = nameOf(type);
+  if (name === "number" || name === "bigint" || name === "date") return [type];
+  if (type.pipe) return piped(stepsOf(type).filter(({ kind }) => kind === "schema"));
+  if (name === "pipe" || name === "pipeline") return piped([type.in, type.out]);
+  if (type.effect?.type === "preprocess") return piped([UNTYPED, type.schema]);
+  if (UNIONS.has(name)) return (type.options as object[]).flatMap(typesOf);
+  if (name === "intersection") return [type.left, type.right].flatMap(typesOf);
+  if (name === "branded") return typesOf(type.type as object);
+  // Valibot may choose a lazy schema by its input.
+  if (name === "lazy" && type.getter?.length === 0) return typesOf(type.getter());
+  const inner = type.innerType ?? type.wrapped ?? type.schema;
+  if (inner) return typesOf(inner);
+  return TYPED.has(name) && !type.coerce ? [type] : [UNTYPED];
+}
+
+/** The first schema of a pipe decides, unless it takes anything. */
+function piped(schemas: (object | undefined)[]): Declared {
+  const steps = schemas.map(typesOf);
+  const first = steps.findIndex((types) => types.some((type) => type !== UNTYPED));
+  return first < 0 ? [UNTYPED] : [...(first > 0 ? [FUNCTION] : []), ...steps[first]!];
+}
+
+function partOf(type: Definition, holder: object, key: string): Declared {
+  if (type === UNTYPED || type === FUNCTION) return [type];
+  const name = nameOf(type);
+  const others = type.unknownKeys === "passthrough" || name.startsWith("loose_") ? UNTYPED : (type.catchall ?? type.rest);
+  if (Array.isArray(holder)) {
+    if (name === "array") return typesOf(type.element ?? type.item ?? (type.type as object));
+    return TUPLES.has(name) ? typesOf(type.items?.[Number(key)] ?? others) : [];
+  }
+  if (name === "record") return typesOf(type.valueType ?? (type.value as object));
+  if (!OBJECTS.has(name)) return [];
+  const fields = fieldsOf(type);
+  return typesOf(Object.hasOwn(fields, key) ? fields[key] : others);
+}
+
+/** An object is of no branch whose literal field has another value. */
+function mayBeBranch(type: Definition, holder: Record<string, unknown>): boolean {
+  if (!OBJECTS.has(nameOf(type))) return true;
+  return Object.entries(fieldsOf(type)).every(([key, schema]) => {
+    const field = definitionOf(schema);
+    return typeof holder[key] !== "string" || !LITERALS.has(nameOf(field)) || valuesOf(field).includes(holder[key]);
+  });
+}
+
+function definitionOf(schema: object): Definition {
+  const { _zod, _def } = schema as { _zod?: { def: Definition }; _def?: Definition };
+  return _zod?.def ?? _def ?? schema;
+}
+
+function nameOf({ type, typeName }: Definition): string {
+  return typeName?.slice("Zod".length).toLowerCase() ?? (typeof type === "string" ? type : "");
+}
+
+function fieldsOf({ shape, entries = {} }: Definition): Fields {
+  return typeof shape === "function" ? shape() : (shape ?? entries);
+}
+
+function valuesOf({ values, entries, options, value, literal }: Definition): unknown[] {
+  return Object.values(values ?? entries ?? options ?? [value ?? literal]);
+}
+
+/** Valibot's pipe is a copy of its first schema, with a list of all its steps. */
+function stepsOf(type: Definition): Definition[] {
+  return type.pipe?.flatMap(stepsOf) ?? [type];
+}

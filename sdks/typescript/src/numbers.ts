@@ -1,0 +1,75 @@
+// Reads a body for a schema: each number in the form that its declared type takes.
+
+import { types } from "node:util";
+
+import { exactInteger, keepsDigits, parseWith, type Places } from "./json.js";
+
+/**
+ * - `untyped`: as without a schema.
+ * - `double`: the nearest number.
+ * - `integer` and `bigint`: the exact value. What would only pass for one by being rounded is NaN, which the schema rejects.
+ * - `bigintIfLarge`: for a function that makes a bigint, and may expect a number. It gets a bigint only beyond 2^53.
+ * - `fraction`: not the value, but one that shows whether the type takes fractions.
+ */
+export type Form = "untyped" | "double" | "integer" | "bigint" | "bigintIfLarge" | "fraction";
+
+const FRACTION = 2 ** 51 + 0.5;
+
+/** A parsed body, and what has become of its numbers. */
+export interface Reading {
+  value: unknown;
+  /** The texts of those that are NaN in it. */
+  withheld: string[];
+  /** The texts of the integers that a double has changed, by the value of that double. */
+  rounded: Map<bigint, string>;
+}
+
+export function readNumbers<P>(text: string, places: Places<P>, formAt: (place: P, token: string) => Form): Reading {
+  const [withheld, rounded, given] = [[] as string[], new Map<bigint, string>(), new Set<unknown>()];
+  const value = parseWith(text, places, (number, token, place, holder) => {
+    const form = formAt(place, token);
+    const read = form === "untyped" && !keepsDigits(token) ? exactInteger(token, holder) : inForm(form, number, token);
+    if (typeof read === "bigint") given.add(read);
+    else if (Number.isNaN(read)) withheld.push(token);
+    else if (isLarge(read) && integerIn(token) !== BigInt(read)) rounded.set(BigInt(read), token);
+    return read;
+  });
+  for (const integer of rounded.keys()) if (given.has(integer)) rounded.delete(integer);
+  return { value, withheld, rounded };
+}
+
+/** The text of a number that a schema has made a bigint after it was rounded, as `z.number().transform(BigInt)` does. */
+export function roundedIn(result: unknown, { rounded }: Reading): string | undefined {
+  const parts = new Set(rounded.size > 0 ? [result] : []);
+  for (const part of parts) {
+    if (typeof part === "bigint" && rounded.has(part)) return rounded.get(part);
+    if (typeof part !== "object" || part === null || ArrayBuffer.isView(part)) continue;
+    for (const inner of types.isMap(part) || types.isSet(part) ? part : Object.values(part)) parts.add(inner);
+  }
+  return undefined;
+}
+
+function inForm(form: Form, number: number, token: string): number | bigint {
+  if (form === "fraction") return FRACTION;
+  if (form === "untyped" || form === "double") return number;
+  if (form === "bigintIfLarge") return isLarge(number) ? (integerIn(token) ?? number) : number;
+  const exact = integerIn(token);
+  if (exact === undefined) return Number.isInteger(number) ? NaN : number;
+  if (form === "bigint") return exact;
+  // 2 ** 60 is 1152921504606846976, and is written as 1152921504606847000. It stands for both.
+  return Number.isFinite(number) && (exact === BigInt(number) || exact === integerIn(String(number))) ? number : NaN;
+}
+
+function isLarge(number: number): boolean {
+  return Number.isInteger(number) && !Number.isSafeInteger(number);
+}
+
+/** The value of a JSON number, if that is whole, as for `7.0` and `1e23`. An exponent cannot go beyond the range of a double. */
+function integerIn(token: string): bigint | undefined {
+  if (/^-?\d+$/.test(token)) return BigInt(token);
+  if (!Number.isFinite(Number(token))) return undefined;
+  const [, minus = "", whole = "", fraction = "", exponent = "0"] = /^(-?)(\d+)\.?(\d*)(?:e(.*))?$/i.exec(token) ?? [];
+  const [digits, point] = [whole + fraction, Math.max(whole.length + Number(exponent), 0)];
+  if (!/[1-9]/.test(digits)) return 0n;
+  return /[1-9]/.test(digits.slice(point)) ? undefined : BigInt(minus + digits.slice(0, point).padEnd(point, "0"));
+}
