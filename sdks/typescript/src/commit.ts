@@ -29,6 +29,9 @@ export interface Committed {
   readonly started: readonly Started[];
 }
 
+/** The commits that were given to `withCommit`. */
+const wrapped = new WeakSet<object>();
+
 /** A handler's output together with a commit. Make it with {@link withCommit}. */
 export class WithCommit {
   /** The handler's output. */
@@ -38,6 +41,7 @@ export class WithCommit {
 
   /** @internal */
   constructor(commit: Commit, output: unknown) {
+    if (typeof commit === "object" && commit !== null) wrapped.add(commit);
     this.commit = commit;
     this.output = output;
   }
@@ -80,10 +84,30 @@ function hasTexts(value: unknown, names: string[]): boolean {
   return names.every((name) => typeof (value as Record<string, unknown> | null | undefined)?.[name] === "string");
 }
 
-/** @internal Whether a value is a commit with a change, or a copy of what `withCommit` makes of one. */
-export function isBareCommit(value: unknown): boolean {
-  if (typeof value !== "object" || value === null) return false;
-  return hasChanges(value) || (Object.hasOwn(value, "output") && hasChanges((value as Partial<WithCommit>).commit));
+/**
+ * @internal Whether a value is a commit that is not in `withCommit`: `certainly` if it has changes and nothing that a commit lacks,
+ * or is a copy of what `withCommit` makes of one; `perhaps` if it also has other data.
+ */
+export function isBareCommit(value: unknown): "certainly" | "perhaps" | undefined {
+  if (typeof value !== "object" || value === null) return undefined;
+  const inner = Object.hasOwn(value, "output") ? (value as Partial<WithCommit>).commit : undefined;
+  const found = [value, inner].filter(hasChanges) as object[];
+  if (found.length === 0) return undefined;
+  return (inner && found.includes(inner) && wrapped.has(inner)) || found.some(isOnlyCommit) ? "certainly" : "perhaps";
+}
+
+function isOnlyCommit(value: object): boolean {
+  return Object.entries(value).every(([part, entries]: [string, unknown]) => {
+    if (!Object.hasOwn(PARTS, part)) return false;
+    const [address, fields, options] = PARTS[part as keyof Commit];
+    const names = [...address, ...fields, ...options];
+    const isEntry = (entry: object) =>
+      hasTexts(entry, address) &&
+      isChange(entry) &&
+      fields.every((name) => name in entry) &&
+      Object.keys(entry).every((name) => names.includes(name));
+    return entries === undefined || (Array.isArray(entries) && entries.every(isEntry));
+  });
 }
 
 /** Whether a value has a part of a commit, with a change in it. */
@@ -110,9 +134,8 @@ export function checkCommit(warn: Warn, commit: Commit): void {
     if (!Object.hasOwn(PARTS, name) && [value].flat().some((one) => isChange(one) || hasChanges(one)))
       throw refuse(`it has some in ${name}`);
   }
-  checkOptions(warn, "a commit", commit, parts);
-  for (const part of parts)
-    for (const entry of commit[part] ?? []) checkOptions(warn, `a commit's ${part}`, entry, ...PARTS[part]);
+  checkOptions(warn, "a commit", commit, [parts]);
+  for (const part of parts) for (const entry of commit[part] ?? []) checkOptions(warn, `a commit's ${part}`, entry, PARTS[part]);
 }
 
 /** Return this from a handler to make changes in one atomic step with the ack. */

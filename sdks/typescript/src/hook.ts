@@ -28,9 +28,8 @@ export interface Hook {
   send?(outgoing: Outgoing, next: () => Promise<void>): void | Promise<void>;
   /**
    * Runs around a handler, outside the inbox's transaction. It settles the message as a handler does, by returning or throwing.
-   * If it returns nothing, the handler's output and commit stay. `withOutput(…)` replaces the output, and `withCommit(…)` both.
-   * Other data replaces the output with a warning, but no number or boolean does. If it returns without calling `next`, the
-   * message is acked.
+   * Once the handler has succeeded, its result stays: only `withOutput(…)` replaces the output, and `withCommit(…)` the commit too.
+   * If it returns without calling `next`, the message is acked.
    */
   handle?(task: Task, next: () => Promise<void>): unknown;
 }

@@ -95,16 +95,17 @@ class Workers {
     private readonly discovery: DiscoveryService,
   ) {}
 
-  onApplicationBootstrap(): void {
+  async onApplicationBootstrap(): Promise<void> {
     const { workers, onError = throwUncaught } = this.options;
     if (workers === false) return;
     const found = discover(this.discovery);
     const steps = found.filter(({ kind }) => kind !== "handle");
-    // All are checked before the first one starts.
     const starts = [
       ...found.filter(({ kind }) => kind === "handle").map((handler) => this.#worker(handler)),
       ...this.#participants(steps).map((participant) => (options: WorkerOptions) => participant.run(options)),
     ];
+    // A worker that is stopped already only checks its options. So a bad one fails the start, whatever `onError` does.
+    for (const start of starts) await start({ ...workers, signal: AbortSignal.abort() });
     // Each worker adds a listener.
     setMaxListeners(0, this.#stop.signal);
     this.#running = starts.map((start) => start({ ...workers, signal: this.#stop.signal }).catch(onError));
@@ -122,9 +123,10 @@ class Workers {
 
   #worker({ queue: name, handler, options: { transaction, ...own } }: Found): (options: WorkerOptions) => Promise<void> {
     const queue = this.client.queue(name);
-    if (!transaction) return (options) => queue.work(handler, { ...options, ...own });
+    const merged = (options: WorkerOptions) => ({ ...options, ...own, signal: options.signal });
+    if (!transaction) return (options) => queue.work(handler, merged(options));
     const { inbox } = this.options;
-    if (inbox instanceof PostgresInbox) return (options) => queue.workInTransaction(inbox, handler, { ...options, ...own });
+    if (inbox instanceof PostgresInbox) return (options) => queue.workInTransaction(inbox, handler, merged(options));
     throw new ConfigError(`expected a PostgresInbox as the module's inbox for the transaction of ${name}, but it has none`);
   }
 

@@ -1,7 +1,7 @@
 // The names of all options. JavaScript checks none, and TypeScript only those in a literal.
 //
-// Most unknown names are only a warning: a program may hand one object to several libraries, or to several calls. A name is
-// refused if it plainly asks for something that would change the result.
+// An unknown name is only a warning: a program may hand one object to several libraries, or to several calls. It is refused if it
+// plainly asks for something other than what applies anyway.
 
 import type { DecodeOptions } from "./body.js";
 import { ConfigError } from "./errors.js";
@@ -9,10 +9,12 @@ import type { ResultOptions } from "./message.js";
 import type { OutboxOptions } from "./outbox.js";
 import type { NewMessage } from "./queue.js";
 import type { CancelOptions, LookOptions, SignalOptions, StartOptions } from "./saga.js";
+import { isolationOf, isStronger, type Isolation } from "./saga/isolation.js";
 import type { ParticipantOptions } from "./saga/participant.js";
 import type { PostgresInboxOptions } from "./saga/postgres.js";
 import type { PauseOptions, ScheduleSettings } from "./schedule.js";
 import type { CallOptions, ClientOptions } from "./settings.js";
+import { DAY_MS } from "./time.js";
 import type { EventOptions } from "./topic.js";
 import type { WorkerOptions } from "./worker/task.js";
 
@@ -57,34 +59,88 @@ export const SCHEDULE = namesOf<ScheduleSettings>({
   end: 0,
 });
 
-/** For an unknown option that must not be ignored: what to write instead. */
-function adviceFor(name: string, values: Record<string, unknown>, known: (readonly string[])[]): string | undefined {
-  const letters = (of: string) => of.replace(/[-_]/g, "").toLowerCase();
-  const meant = known.flat().find((own) => letters(own) === letters(name));
-  if (meant !== undefined) return values[meant] === undefined && values[name] !== null ? `write ${meant}` : undefined;
-  if (!values[name]) return undefined;
-  const isOf = (...kinds: (readonly string[])[]) => kinds.some((kind) => known.includes(kind));
-  const [isHandler, asked] = [isOf(WORKER, DECODE, PARTICIPANT, INBOX), letters(name)];
-  if ((isHandler || isOf(CLIENT)) && ["isolation", "isolationlevel"].includes(asked)) {
-    return "set it with new PostgresInbox(pool, { isolation }), or in withOrm";
-  }
-  if (isHandler && ["readonly", "accessmode"].includes(asked))
-    return "begin a read-only transaction in withOrm, or in the handler";
-  if (asked !== "transaction") return undefined;
-  if (isHandler) return "use workInTransaction, stepInTransaction or undoInTransaction, or set it on a decorator";
-  return isOf(CALL) && isOf(MESSAGE, EVENT, START, SIGNAL, CANCEL) ? "use client.outbox(transaction)" : undefined;
+/** What applies without an option, unless that is nothing or depends on more than its name. */
+const DEFAULTS: Values = {
+  ...{ delayMs: 0, priority: 4, version: 0, withOutputs: true, concurrency: 8, drainMs: 20_000 },
+  ...{ maxBodyBytes: 1 << 20, keepMarkersMs: 30 * DAY_MS, timeZone: "UTC", catchUp: 1 },
+};
+
+type Values = Record<string, unknown>;
+
+function lettersOf(name: string): string {
+  return name.replace(/[-_]/g, "").toLowerCase();
 }
 
-/** Refuses, or warns of, each option that `what` does not have. */
-export function checkOptions(warn: Warn, what: string, given: object | undefined, ...known: (readonly string[])[]): void {
+function refusal(what: string, name: string, advice: string): ConfigError {
+  return new ConfigError(`expected an option of ${what}, but got ${name}; ${advice}`);
+}
+
+/** Whether an option that is missing from `values` would change nothing with this value. */
+function appliesAnyway(name: string, value: unknown, values: Values, applied: Values): boolean {
+  // `checkContentType` judges this, once the body is encoded.
+  if (value === null || value === "" || name === "contentType") return true;
+  if (name === "availableAt") return values.delayMs !== undefined || new Date(value as Date).getTime() <= Date.now();
+  if (["tags", "headers", "searchKeys"].includes(name)) return Object.keys(value as object).length === 0;
+  return value === (applied[name] ?? DEFAULTS[name]);
+}
+
+/** Refuses another spelling of `contentType`, unless the body has that type anyway. */
+export function checkContentType(options: { contentType?: string | undefined }, applied: string): void {
+  if (options.contentType !== undefined) return;
+  for (const [name, value] of Object.entries(options) as [string, unknown][]) {
+    if (value && value !== applied && lettersOf(name) === "contenttype") throw refusal("a message", name, "write contentType");
+  }
+}
+
+/** The options among these that name an isolation level, in any spelling. */
+export function isolationIn(options: object | undefined): Values {
+  return Object.fromEntries(Object.entries(options ?? {}).filter(([name]) => /^isolation(level)?$/.test(lettersOf(name))));
+}
+
+/** Refuses options that ask for another transaction than their handlers get: that of `inbox`, or none. */
+export function checkTransaction(what: string, given: object | undefined, inbox?: { isolation: Isolation | undefined }): void {
+  if (!inbox) {
+    const { transaction } = (given ?? {}) as Values;
+    if (!isTransaction(transaction)) return;
+    throw refusal(what, "transaction", "use workInTransaction, stepInTransaction or undoInTransaction, or set it on a decorator");
+  }
+  for (const [name, level] of Object.entries(isolationIn(given))) {
+    if (typeof level !== "string" || !isStronger(isolationOf(lettersOf(level)), inbox.isolation ?? "read committed")) continue;
+    throw refusal(what, name, "set it with new PostgresInbox(pool, { isolation })");
+  }
+  for (const [name, value] of Object.entries(given ?? {}) as [string, unknown][]) {
+    const asked = lettersOf(name);
+    const isReadOnly = asked === "readonly" ? value === true : asked === "accessmode" && /only/i.test(String(value));
+    if (isReadOnly) throw refusal(what, name, "begin a read-only transaction in withOrm, or in the handler");
+  }
+}
+
+/** A text or a number under that name is data, such as the id of a payment. */
+function isTransaction(value: unknown): boolean {
+  return value === true || typeof value === "function" || (typeof value === "object" && value !== null);
+}
+
+/** Refuses, or warns of, each option that `what` does not have. `applied` has the defaults that only the caller knows. */
+export function checkOptions(
+  warn: Warn,
+  what: string,
+  given: object | undefined,
+  known: (readonly string[])[],
+  applied: Values = {},
+): void {
   if (given !== undefined && typeof given !== "object") {
     return warn(`expected an object as the options of ${what}, but got a ${typeof given}, which is ignored`);
   }
-  const values = (given ?? {}) as Record<string, unknown>;
+  const values = (given ?? {}) as Values;
   for (const name of Object.keys(values)) {
-    if (values[name] === undefined || known.some((names) => names.includes(name))) continue;
-    const advice = adviceFor(name, values, known);
-    if (advice !== undefined) throw new ConfigError(`expected an option of ${what}, but got ${name}; ${advice}`);
+    const value = values[name];
+    if (value === undefined || known.some((names) => names.includes(name))) continue;
+    const meant = known.flat().find((own) => lettersOf(own) === lettersOf(name));
+    if (meant !== undefined && values[meant] === undefined && !appliesAnyway(meant, value, values, applied)) {
+      throw refusal(what, name, `write ${meant}`);
+    }
+    const isSending = known.includes(CALL) && [MESSAGE, EVENT, START, SIGNAL, CANCEL].some((names) => known.includes(names));
+    if (isSending && name === "transaction" && isTransaction(value)) throw refusal(what, name, "use client.outbox(transaction)");
     warn(`${what} has no option ${name}, and ignores it; its options are ${known.flat().join(", ")}`);
   }
   if (values.availableAt && values.delayMs !== undefined && known.includes(MESSAGE)) {

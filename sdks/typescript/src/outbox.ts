@@ -2,6 +2,7 @@ import { toBinary } from "@bufbuild/protobuf";
 
 import type { Commit } from "./commit.js";
 import { aroundSend, type Operation } from "./hook.js";
+import { loggingWarnings } from "./notices.js";
 import { CANCEL, EVENT, MESSAGE, OUTBOX, SIGNAL, START } from "./options.js";
 import { runnerOf, type Database } from "./outbox/adapters.js";
 import { inserterOf } from "./outbox/insert.js";
@@ -120,5 +121,5 @@ export class Outbox {
 export async function installSchema(database: Database): Promise<void> {
   const run = runnerOf(database);
   // A statement for each, since a running handler may hold a lock on one table and wait for the other.
-  for (const schema of [INBOX_SCHEMA, SCHEMA]) await run(schema, []);
+  for (const schema of [INBOX_SCHEMA, SCHEMA]) await loggingWarnings(database, () => run(schema, []));
 }

@@ -158,6 +158,7 @@ export class Queue<Body = unknown> {
    * unavailable cluster, but rejects if the server refuses it, as for a wrong token.
    */
   async work<T = Body>(handler: Handler<T>, options: WorkOptions<T> = {}): Promise<void> {
+    this.#core.checkTransaction("a worker", options);
     this.#core.check("a worker", options, WORKER, DECODE, ["timeoutMs"]);
     const timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS);
     return runWorker(
@@ -178,11 +179,12 @@ export class Queue<Body = unknown> {
     handler: MarkedHandler<T, Db>,
     options: WorkOptions<T> = {},
   ): Promise<void> {
+    this.#core.checkTransaction("a worker", options, inbox);
     this.#core.check("a worker", options, WORKER, DECODE, ["timeoutMs"]);
     const timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS) ?? 60_000;
     const work = markedWork(inbox, handler, decoderOf(options.decode, this.#core.rpc.codec), timeoutMs);
     const run = () => runWorker(this.#core, [this.name], options, work);
-    await whilePruning(inbox.pruning("markers"), (text) => this.#core.warn(text), run);
+    await whilePruning(inbox.pruning("markers"), (text) => this.#core.warn(text), options.signal, run);
   }
 
   #enqueue<T>(messages: WireMessage[], read: (reply: EnqueueResponse) => T, options: CallOptions): Promise<T> {

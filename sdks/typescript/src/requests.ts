@@ -6,6 +6,7 @@ import { encode, encodeOutput, type Codec } from "./body.js";
 import type { Commit } from "./commit.js";
 import { UnknownError, type RefusedError } from "./errors.js";
 import { distinct } from "./id.js";
+import { checkContentType } from "./options.js";
 import type { MessageOptions, Sent } from "./queue.js";
 import type { Options } from "./rpc/rpc.js";
 import { itemRefusal } from "./rpc/status.js";
@@ -27,9 +28,19 @@ export function callOptions({ signal, timeoutMs }: CallOptions): Options {
   return { signal, timeoutMs, headers: withSpan() };
 }
 
+export function encodeBody(
+  value: unknown,
+  options: Pick<MessageOptions, "contentType">,
+  codec: Codec | undefined,
+): ReturnType<typeof encode> {
+  const encoded = encode(value, options.contentType, codec);
+  checkContentType(options, encoded.contentType);
+  return encoded;
+}
+
 export function newMessage(body: unknown, options: MessageOptions, codec: Codec | undefined): wire.NewMessage {
   return create(wire.NewMessageSchema, {
-    ...encode(body, options.contentType, codec),
+    ...encodeBody(body, options, codec),
     type: options.type,
     tags: tagsOf(options),
     headers: present(options.headers),
@@ -80,7 +91,7 @@ function retryPolicy({ maxAttempts, backoffBaseMs, backoffCapMs }: MessageOption
 
 export function newEvent(body: unknown, options: EventOptions, codec: Codec | undefined): wire.NewEvent {
   return create(wire.NewEventSchema, {
-    ...encode(body, options.contentType, codec),
+    ...encodeBody(body, options, codec),
     type: options.type,
     tags: tagsOf(options),
     headers: present(options.headers),
@@ -91,7 +102,7 @@ export function newEvent(body: unknown, options: EventOptions, codec: Codec | un
 }
 
 export function startRequest(saga: Key, input: unknown, options: StartOptions, codec: Codec | undefined): wire.StartSagaRequest {
-  const { body, contentType } = encode(input, options.contentType, codec);
+  const { body, contentType } = encodeBody(input, options, codec);
   return create(wire.StartSagaRequestSchema, {
     saga,
     input: body,

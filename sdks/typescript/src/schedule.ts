@@ -1,10 +1,10 @@
 import { create } from "@bufbuild/protobuf";
 
-import { encode, type Codec } from "./body.js";
+import type { Codec } from "./body.js";
 import { ConfigError } from "./errors.js";
 import { CALL, EVENT, MESSAGE, PAUSE, SCHEDULE } from "./options.js";
 import type { NewMessage } from "./queue.js";
-import { callOptions, newEvent, newMessage, searchKeysOf, unreadable } from "./requests.js";
+import { callOptions, encodeBody, newEvent, newMessage, searchKeysOf, unreadable } from "./requests.js";
 import type { Rpc } from "./rpc/rpc.js";
 import type { CallOptions } from "./settings.js";
 import { toDate, toTimestamp, wholeInRange } from "./time.js";
@@ -181,7 +181,7 @@ function targetOf(target: ScheduleTarget, codec: Codec | undefined): wire.Schedu
     const event = newEvent(target.body, target, codec);
     return { case: "publish", value: create(wire.PublishSchema, { topic: target.topic, event }) };
   }
-  const { body: input, contentType } = encode(target.input, target.contentType, codec);
+  const { body: input, contentType } = encodeBody(target.input, target, codec);
   const saga = { definition: target.saga, input, contentType, searchKeys: searchKeysOf(target) };
   return { case: "saga", value: create(wire.ScheduledSagaSchema, saga) };
 }

@@ -76,6 +76,8 @@ test("a handler hook settles a message as a handler does", async () => {
     state: "acked",
     output: undefined,
   });
+  const caching: Hook = { handle: (_, next) => next().then(() => "OK") };
+  assert.deepEqual(await handled([caching], () => undefined), { state: "acked", output: undefined });
   const handle: Hook["handle"] = (_, next) => next().catch(() => Promise.reject(TaskError.permanent("MAPPED", "no")));
   assert.deepEqual(await handled([{ handle }], failing), { state: "deadLettered", code: "MAPPED", text: "no" });
 });

@@ -6,7 +6,7 @@ import { after, test } from "node:test";
 
 import { Inject, Injectable, Module, Scope, type Provider } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
-import { Client, MemoryInbox, TaskError, type Task } from "@ticketrail/client";
+import { Client, MemoryInbox, PostgresInbox, TaskError, type Task } from "@ticketrail/client";
 import { Handle, Step, TicketrailModule, Undo, type TicketrailOptions } from "@ticketrail/client/nestjs";
 import { TestServer } from "@ticketrail/client/testing";
 
@@ -102,11 +102,13 @@ test("an application whose handlers cannot run does not start", async () => {
   await assert.rejects(start([provider(Step("q"))]), /expected an inbox/);
   await assert.rejects(start([provider(Handle("q", { transaction: true }))], { inbox }), /PostgresInbox/);
   await assert.rejects(start([provider(Undo("q", { ask: "typo" }))], { inbox }), /the method typo/);
-  const strict = { isolation: "serializable" } as object;
-  await assert.rejects(start([provider(Step("q", strict))], { inbox }), /but got isolation/);
-  const errors: unknown[] = [];
-  await (await start([provider(Handle("q", strict))], { onError: (error) => errors.push(error) })).close();
-  assert.match(errors.join(), /but got isolation/);
+  const strict = { transaction: true, isolation: "serializable" };
+  const pool = { connect: () => assert.fail("it connected"), on: () => undefined };
+  const options = { inbox: new PostgresInbox(pool), onError: () => undefined };
+  for (const decorator of [Step, Handle])
+    await assert.rejects(start([provider(decorator("q", strict))], options), /but got isolation/);
+  await assert.rejects(start([provider(Handle("q", { concurrency: 0 }))], options), /concurrency/);
+  await assert.rejects(start([provider(Step("q"))], { ...options, workers: { leaseMs: 1 } }), /leaseMs/);
 });
 
 test("it loads from CommonJS, and a worker that is refused ends the process", () => {

@@ -53,39 +53,71 @@ test("each call warns once of an unknown option, and goes on", async () => {
   }
 });
 
-test("an unknown option that would change the result is refused", async () => {
-  const { client, warnings } = logging();
+const unused = { connect: () => assert.fail("it connected"), on: () => undefined };
+const refuses = (call: () => unknown, message: RegExp) =>
+  assert.rejects(async () => await call(), { name: "ConfigError", message });
+
+test("an option that asks for another transaction is refused, and one that changes nothing is not", async () => {
+  const { client, options } = logging();
   const [queue, handler, signal] = [client.queue("strict"), () => undefined, AbortSignal.abort()];
-  const inbox = new PostgresInbox({ connect: () => assert.fail("it connected"), on: () => undefined });
-  const participant = () => new Participant(client, inbox);
-  const places: ((odd: object) => unknown)[] = [
-    (odd) => queue.work(handler, { ...odd, signal }),
-    (odd) => queue.workInTransaction(inbox, handler, { ...odd, signal }),
-    (odd) => new Participant(client, inbox, odd),
-    (odd) => participant().stepInTransaction("strict", handler, odd),
-    (odd) => participant().undoInTransaction("strict", handler, odd),
-    (odd) =>
-      participant()
-        .step("strict", handler)
-        .run({ ...odd, signal }),
+  const [inbox, strict] = [new PostgresInbox(unused), new PostgresInbox(unused, { isolation: "serializable" })];
+  const inTransaction: ((odd: object, on: typeof inbox) => unknown)[] = [
+    (odd, on) => queue.workInTransaction(on, handler, { ...odd, signal }),
+    (odd, on) => new Participant(client, on, odd).stepInTransaction("strict", handler),
+    (odd, on) => new Participant(client, on).stepInTransaction("strict", handler, odd),
+    (odd, on) => new Participant(client, on).undoInTransaction("strict", handler, odd),
+    (odd, on) => new Participant(client, on).stepInTransaction("strict", handler).run({ ...odd, signal }),
   ];
-  const refuses = (call: () => unknown, message: RegExp) =>
-    assert.rejects(async () => await call(), { name: "ConfigError", message });
-  for (const place of places) {
-    for (const odd of [
-      { isolation: "serializable" },
-      { isolationLevel: "serializable" },
-      { readOnly: true },
-      { transaction: true },
-    ]) {
-      await refuses(() => place(odd), new RegExp(`but got ${Object.keys(odd).join()}; `));
-    }
+  const inNone: ((odd: object) => unknown)[] = [
+    (odd) => queue.work(handler, { ...odd, signal }),
+    (odd) => new Participant(client, inbox, odd).step("strict", handler),
+    (odd) => new Participant(client, inbox).undo("strict", handler, odd),
+    (odd) => new Participant(client, inbox).step("strict", handler).run({ ...odd, signal }),
+  ];
+  const levels = [{ isolation: "serializable" }, { isolationLevel: "RepeatableRead" }];
+  for (const odd of [...levels, { readOnly: true }, { accessMode: "read only" }]) {
+    for (const place of inTransaction) await refuses(() => place(odd, inbox), new RegExp(`but got ${Object.keys(odd).join()}; `));
+    for (const place of inNone) await place(odd);
   }
-  await refuses(() => queue.send(1, { dedupID: "o-1" } as object), /write dedupId/);
+  for (const place of inNone) await refuses(() => place({ transaction: true }), /but got transaction; /);
+  for (const place of inTransaction) {
+    for (const odd of levels) await place(odd, strict);
+    await place({ isolationLevel: "READ COMMITTED", accessMode: "read write", transaction: true }, inbox);
+  }
+  await refuses(() => new PostgresInbox(unused, { isolationLevel: "serializable" } as object), /but got isolationLevel/);
+
+  const shared = { ...options, isolationLevel: "SERIALIZABLE" };
+  const sender = server.client(shared).queue("shared");
+  await sender.send(1);
+  await sender.workInTransaction(strict, handler, { signal });
+  await refuses(() => sender.workInTransaction(inbox, handler, { signal }), /of a client, but got isolationLevel/);
+});
+
+test("another spelling is refused, unless its value applies anyway", async () => {
+  const { client, warnings } = logging();
+  const queue = client.queue("spelt");
+  const send = (odd: object) => queue.sendMany([{ body: 1, ...odd }]);
+  const harmless = [
+    { content_type: "application/json" },
+    { available_at: new Date(0) },
+    { delay_ms: 0 },
+    { dedup_id: null },
+    { dedupID: "o-1", dedupId: "o-1" },
+  ];
+  for (const odd of harmless) await send(odd);
+  await queue.send(1, { timeout_ms: 30_000, transaction: "t-1" } as object);
+  assert.equal(warnings.length, harmless.length + 2);
+  for (const odd of [
+    { content_type: "text/plain" },
+    { content_type: "application/json", body: Uint8Array.of(1) },
+    { available_at: new Date(Date.now() + 3_600_000) },
+    { delay_ms: 1 },
+    { dedupID: "o-2" },
+  ]) {
+    await refuses(() => send(odd), new RegExp(`but got ${Object.keys(odd)[0]}; write `));
+  }
   await refuses(() => queue.send(1, { transaction: {} } as object), /client.outbox/);
-  assert.deepEqual(warnings, []);
-  await queue.send(1, { dedup_id: "o-1", dedupId: "o-1", isolation: "serializable" } as object);
-  assert.deepEqual([warnings.length, (await queue.counts()).ready], [2, 1]);
+  assert.equal((await queue.counts()).ready, harmless.length + 1);
 });
 
 test("NestJS's own options cause no warning", async () => {
@@ -113,8 +145,9 @@ test("a commit with changes outside its parts is refused", async () => {
 
 test("a commit that is returned as data fails", async () => {
   const commit: Commit = { enqueue: [{ queue: "next", body: 1 }] };
+  const odd = { enqueue: [{ queue: "next", body: 1, note: "" }] };
   const cancel: Commit = { cancel: [{ definition: "order", id: "1" }] };
-  for (const output of [commit, cancel, { ...withCommit(commit), output: 7 }, { ...commit, cooked: true }]) {
+  for (const output of [commit, cancel, { ...withCommit(commit), output: 7 }, { ...withCommit(odd) }]) {
     const { code, text = "" } = await runHandler(() => output, {});
     assert.deepEqual([code, /withCommit/.test(text)], ["OUTPUT", true]);
   }
@@ -123,18 +156,37 @@ test("a commit that is returned as data fails", async () => {
   assert.deepEqual((await runHandler(() => withCommit({}, commit), {})).output, commit);
 });
 
+test("an output that only looks like a commit is data, with a warning", async () => {
+  await server.apply("queues: { alike: { outcome_retention: 1h } }");
+  const { client, warnings } = logging();
+  const queue = client.queue("alike");
+  const outputs = [
+    { publish: [{ topic: "news", body: "text" }], author: "ada" },
+    { publish: [{ topic: "news", body: "text", title: "Hello" }] },
+    { start: [{ definition: "a noun", id: "w-1" }] },
+  ];
+  await during(
+    (signal) => queue.work((body) => body, { signal }),
+    async () => {
+      for (const output of outputs) assert.deepEqual(await queue.result(await queue.send(output)), { state: "acked", output });
+    },
+  );
+  assert.match(warnings.join("\n"), /^.*looks like a commit.*withCommit.*$/);
+});
+
 test("a step may return a response by accident, and an undo anything that JSON would change", async () => {
   assert.deepEqual(await runStep(() => new Response("sent"), {}), { verdict: "ack" });
   assert.deepEqual(await runStep(() => new Set([1]), {}, { undo: true }), { verdict: "ack" });
 });
 
-test("a hook's value never drops the commit, and replaces no output in silence", async () => {
+test("a hook's value changes the handler's result only if it is marked", async () => {
   await server.apply("queues: { hooked: { outcome_retention: 1h } }");
   const hooks: [Hook["handle"], output: unknown, followUps: number, warning: RegExp][] = [
     [(_, next) => Promise.all([next(), Promise.resolve(1)]), "own", 1, /^$/],
-    [(_, next) => next().then(() => new Map().set(1, 2)), "own", 1, /cannot be an output/],
-    [(_, next) => next().then(() => [0].push(1)), "own", 1, /does not replace/],
-    [(_, next) => next().then(() => "other"), "other", 1, /replaces the handler's output.* withOutput/],
+    [(_, next) => next().then(() => "OK"), "own", 1, /is ignored.* withOutput/],
+    [(_, next) => next().then(() => new Map().set(1, 2)), "own", 1, /^$/],
+    [(_, next) => next().then(() => [0].push(1)), "own", 1, /^$/],
+    [(_, next) => next().then(() => ({ rows: [] })), "own", 1, /^$/],
     [(_, next) => next().then(() => withOutput(7)), 7, 1, /^$/],
     [(_, next) => next().then(() => withCommit({}, "meant")), "meant", 0, /drops the handler's commit/],
     [(_, next) => next().then(() => withCommit({ enqueue: [] }, "meant")), "meant", 0, /^$/],

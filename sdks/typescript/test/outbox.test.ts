@@ -18,6 +18,7 @@ import {
 import { TestServer } from "@ticketrail/client/testing";
 import pg from "pg";
 
+import { AFTER_HANDLER } from "../src/saga/after-handler.js";
 import { startPostgres } from "./database.js";
 import { during, until } from "./support.js";
 
@@ -42,6 +43,7 @@ async function rows(queue: string): Promise<number | null> {
 test("the schemas are those of the Rust SDK", () => {
   assert.equal(Outbox.schema, readFileSync("../../crates/client/src/outbox/schema.sql", "utf8"));
   assert.equal(PostgresInbox.schema, readFileSync("../../crates/client/src/saga/inbox/postgres.sql", "utf8"));
+  assert.equal(AFTER_HANDLER, readFileSync("../../crates/client/src/saga/inbox/after-handler.sql", "utf8"));
 });
 
 test("the test server's relay forwards what was committed", async () => {

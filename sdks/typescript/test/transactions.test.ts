@@ -147,6 +147,23 @@ for (const [column, run] of RUNNERS) {
       assert.equal(await scalar(pool, "SELECT count(*) FROM tenant.ticketrail_inbox"), "0");
     });
 
+    it("leaves each record in the same inbox after a handler has set the path of its session", async (t) => {
+      const single = new pg.Pool({ connectionString: database.url, max: 1 });
+      t.after(() => single.end());
+      for (const sql of ["SET search_path TO tenant, public", "RESET ALL; SET search_path TO tenant, public"]) {
+        await expectOf(run, COMMITTED, (db, queue) => db.query(sql).then(() => write(db, queue)), new PostgresInbox(single));
+        assert.equal(await scalar(single, "SHOW search_path"), '"$user", public');
+      }
+      assert.equal(await scalar(pool, "SELECT count(*) FROM tenant.ticketrail_inbox"), "0");
+    });
+
+    it("refuses LOCK TABLE at REPEATABLE READ", async () => {
+      const locking: Work = (db, queue) => db.query("LOCK TABLE tenant.pairs").then(() => write(db, queue));
+      const inbox = new PostgresInbox(pool, { isolation: "repeatable read" });
+      await expectOf(run, failed("25001 expected no LOCK TABLE"), locking, inbox);
+      await expectOf(run, COMMITTED, locking);
+    });
+
     it("takes a broken deferred constraint for the handler's failure", async () => {
       for (const path of ["public", "tenant"]) {
         await expectOf(run, failed("23505"), async (db, queue) => {
@@ -217,6 +234,33 @@ describe("a serialization failure", () => {
     await expectOf(run, failed("40001"), (db) => (runs++, db.query("DO 'BEGIN RAISE serialization_failure; END'")));
     assert.equal(runs, 60);
   });
+});
+
+it("an install hides no inbox, and only warns while older tables are in use", async (t) => {
+  await pool.query("CREATE DATABASE older");
+  const connectionString = database.url.replace(/postgres$/, "older");
+  const own = new pg.Pool({ connectionString, statement_timeout: 1_000, options: "-c search_path=app,public" });
+  const writer = new pg.Client({ connectionString });
+  await writer.connect();
+  try {
+    await installSchema(writer);
+    await writer.query(
+      "DROP INDEX ticketrail_inbox_age; DROP TRIGGER ticketrail_outbox_order ON ticketrail_outbox; CREATE SCHEMA app",
+    );
+    await writer.query("BEGIN; DELETE FROM ticketrail_inbox; DELETE FROM ticketrail_outbox");
+    const warn = t.mock.method(console, "warn", () => undefined);
+    await installSchema(own);
+    assert.match(
+      warn.mock.calls.map((call) => String(call.arguments[0])).join(),
+      /inbox is pruned without an index.*outbox is not upgraded/,
+    );
+    await writer.query("COMMIT");
+    await installSchema(own);
+    const homes = "SELECT array_agg(relnamespace::regnamespace::text) FROM pg_class WHERE relname = ANY ($1)";
+    assert.deepEqual(await scalar(own, homes, ["ticketrail_inbox", "ticketrail_inbox_age"]), ["public", "public"]);
+  } finally {
+    await Promise.all([own.end(), writer.end()]);
+  }
 });
 
 it("an unknown isolation level is refused", () => {

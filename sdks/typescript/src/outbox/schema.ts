@@ -28,7 +28,7 @@ BEGIN
 
     IF installed_in IS NULL THEN
         CREATE TABLE ticketrail_outbox (
-            -- Triggers set these two. The id can change until the commit.
+            -- Triggers set these two. The commit gives a row a new id if another transaction has overtaken it in its aggregate.
             id           bigint      PRIMARY KEY,
             shard        smallint    NOT NULL,
             -- The receiver knows a repeated event by it: it is the header \`event-id\`.
@@ -115,8 +115,8 @@ BEGIN
     END
     $function$;
 
-    -- Within an aggregate, ids must follow the commits. So a committing transaction locks its aggregates, and draws new ids if others
-    -- have drawn some since. It takes these locks last of all, and in ascending order, so they are never part of a deadlock.
+    -- Within an aggregate, ids must follow the commits. So a committing transaction locks its aggregates, and draws new ids if another
+    -- has committed a higher one for them. It takes these locks last of all, and in ascending order, so they are never part of a deadlock.
     CREATE OR REPLACE FUNCTION ticketrail_outbox_commit() RETURNS trigger LANGUAGE plpgsql
         SECURITY DEFINER SET search_path FROM CURRENT
         -- It finds its rows by their ctid. A scan would make unrelated SERIALIZABLE transactions fail.
@@ -181,6 +181,17 @@ BEGIN
         IF last_id = pg_sequence_last_value('ticketrail_outbox_id') THEN
             RETURN NULL;
         END IF;
+        -- A transaction with a higher isolation level cannot see the later commits, and must assume one.
+        IF current_setting('transaction_isolation') LIKE 'read %' THEN
+            SELECT array_agg(split_part(entry, ' ', 1)::bigint) INTO old_ids FROM generate_series(0, (noted - 1) / 1000) AS number,
+                unnest(string_to_array(current_setting('ticketrail.outbox_batch_' || number), ';')) AS entry;
+            PERFORM FROM ticketrail_outbox LEFT JOIN unnest(old_ids) AS own_id ON own_id = id
+                WHERE id >= old_ids[1] AND aggregate IS NOT NULL
+                GROUP BY aggregate HAVING min(own_id) < max(id) FILTER (WHERE own_id IS NULL);
+            IF NOT FOUND THEN
+                RETURN NULL;
+            END IF;
+        END IF;
         FOR number IN 0 .. (noted - 1) / 1000 LOOP
             SELECT array_agg(split_part(entry, ' ', 1)::bigint), array_agg(split_part(entry, ' ', 2)::tid),
                 array_agg(nextval('ticketrail_outbox_id')), count(nextval('ticketrail_outbox_renumbered'))
@@ -214,12 +225,13 @@ BEGIN
     END;
 
     PERFORM set_config('search_path', callers_path, true);
-EXCEPTION WHEN insufficient_privilege OR read_only_sql_transaction THEN
-    IF installed_in IS NULL THEN
+EXCEPTION WHEN insufficient_privilege OR read_only_sql_transaction OR lock_not_available OR query_canceled OR deadlock_detected THEN
+    IF num_nulls(to_regclass('ticketrail_outbox'), to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_home')) > 0 THEN
         RAISE;
     END IF;
     -- The outbox of an earlier release still works.
-    RAISE WARNING USING MESSAGE = 'ticketrail_outbox is not upgraded: ' || SQLERRM, HINT = 'Run \`rail outbox install\` as its owner.';
+    RAISE WARNING USING MESSAGE = 'ticketrail_outbox is not upgraded: ' || SQLERRM,
+        HINT = 'Run \`rail outbox install\` as its owner, without a timeout.';
 END
 $install$;
 `;

@@ -1,47 +1,21 @@
-// The settings of an ORM that never reach the inbox's connection as SQL.
+// The modes of a nested transaction, which never reach the inbox's connection as SQL.
 
-import { TaskError } from "../worker/task.js";
 import { isolationOf, requireAtMost, type Isolation } from "./isolation.js";
+import { isKnex, type KnexTransaction } from "./knex.js";
 import type { PostgresConnection } from "./postgres.js";
 
 type Method = (this: unknown, ...given: unknown[]) => unknown;
 
-interface KnexTransaction {
-  client: {
-    config?: { connection?: { database?: unknown }; searchPath?: string | string[] };
-    transaction(work: (tx: KnexTransaction) => unknown, ...rest: unknown[]): { isolationLevel?: unknown };
-  };
+/** This ends with the innermost savepoint. */
+export async function setReadOnly(connection: PostgresConnection): Promise<void> {
+  await connection.query("SET TRANSACTION READ ONLY");
 }
 
-/** Returns the transaction for the handler. `isolation` is the level of the inbox's. */
-export async function adapt<Tx>(tx: Tx, connection: PostgresConnection, isolation: Isolation): Promise<Tx> {
-  if (isKnex(tx)) {
-    requireSameDatabase(tx, connection);
-    await setSearchPath(tx, connection);
-  }
-  return checkingNested(tx, isolation);
-}
-
-function isKnex(tx: unknown): tx is KnexTransaction {
-  return typeof tx === "function" && hasMethod((tx as { client?: unknown }).client, "transaction");
-}
-
-/** Knex takes any connection that it is handed, so its statements would go to the wrong database. */
-function requireSameDatabase(tx: KnexTransaction, connection: PostgresConnection): void {
-  const meant = tx.client.config?.connection?.database;
-  const { database } = connection as { database?: unknown };
-  if (typeof meant !== "string" || typeof database !== "string" || meant === "" || meant === database) return;
-  throw TaskError.retry("ROLLED_BACK", `expected Knex on the inbox's database ${database}, but it is set up for ${meant}`);
-}
-
-/** Knex sets its path only on the connections that it opens itself. */
-async function setSearchPath(tx: KnexTransaction, connection: PostgresConnection): Promise<void> {
-  const schemas = [tx.client.config?.searchPath || []].flat().map((name) => `"${name.replaceAll('"', '""')}"`);
-  if (schemas.length > 0) await connection.query(`SET LOCAL search_path TO ${schemas.join(", ")}`);
-}
-
-/** For a nested transaction, these ORMs send only SAVEPOINT, whatever level it asks for. Kysely refuses to nest. */
-function checkingNested<Tx>(tx: Tx, isolation: Isolation): Tx {
+/**
+ * Returns the transaction for the handler. For a nested one, these ORMs send only SAVEPOINT, whatever it asks for. Kysely refuses
+ * to nest. `isolation` is the level of the inbox's transaction.
+ */
+export function checkingNested<Tx>(tx: Tx, connection: PostgresConnection, isolation: Isolation): Tx {
   const check = (level: unknown) => requireAtMost(typeof level === "string" ? isolationOf(level) : undefined, isolation);
   // TypeORM takes the level first.
   const withLevel = (begin: Method): Method =>
@@ -52,8 +26,13 @@ function checkingNested<Tx>(tx: Tx, isolation: Isolation): Tx {
   // Drizzle and Prisma take a function, and then options.
   const withOptions = (begin: Method): Method =>
     async function (work, options) {
-      check((options as { isolationLevel?: unknown } | null | undefined)?.isolationLevel);
-      const checked = typeof work === "function" ? (inner: Tx) => (work as Method)(checkingNested(inner, isolation)) : work;
+      const { isolationLevel, accessMode } = (options ?? {}) as { isolationLevel?: unknown; accessMode?: unknown };
+      check(isolationLevel);
+      const around = async (inner: Tx) => {
+        if (accessMode === "read only") await setReadOnly(connection);
+        return await (work as Method)(checkingNested(inner, connection, isolation));
+      };
+      const checked = typeof work === "function" ? around : work;
       return await begin.call(this, checked, options);
     };
   if (isKnex(tx)) {
@@ -62,9 +41,12 @@ function checkingNested<Tx>(tx: Tx, isolation: Isolation): Tx {
       // The caller may still set the level on what this returns.
       const checked = (inner: KnexTransaction) => {
         check(nested.isolationLevel);
-        return work(checkingNested(inner, isolation));
+        return work(checkingNested(inner, connection, isolation));
       };
       const nested = begin(checked, ...rest);
+      // `checked` cannot wait for this: if it returned a promise, Knex would commit a transaction that the caller means to end.
+      const savepoint = nested.savepoint.bind(nested);
+      nested.savepoint = (on) => savepoint(on).then(() => (nested.readOnly ? setReadOnly(connection) : undefined));
       return nested;
     };
   } else if (hasMethod(tx, "$transaction")) {

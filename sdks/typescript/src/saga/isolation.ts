@@ -23,11 +23,3 @@ export function requireAtMost(level: Isolation | undefined, isolation: Isolation
       "ask for it in the inbox's option isolation, or in withOrm",
   );
 }
-
-/** @internal An ORM wants another level than the inbox has begun with. The handler has not run, so the inbox begins again. */
-export class OtherIsolation extends Error {
-  /** Without a level, it wants the database's default. */
-  constructor(readonly wanted: Isolation | undefined) {
-    super(`expected an ORM that keeps to one isolation level, but it now asks for ${wanted ?? "the default"}`);
-  }
-}

@@ -6,17 +6,36 @@
 import { AsyncLocalStorage } from "node:async_hooks";
 
 import { TaskError } from "../worker/task.js";
-import { adapt } from "./adapters.js";
-import { isStronger, OtherIsolation, type Isolation } from "./isolation.js";
+import { checkingNested, setReadOnly } from "./adapters.js";
+import { isStronger, type Isolation } from "./isolation.js";
+import { KnexSettings } from "./knex.js";
 import { followsFailure, wentOnError, type Loan } from "./nested.js";
 import type { OrmTransaction, PostgresConnection, PostgresPool } from "./postgres.js";
+
+/** The inbox's path comes after the ORM's, so that a handler still finds the outbox. */
+const APPLY_SETTINGS = `SELECT set_config(key, CASE key WHEN 'search_path'
+  THEN concat_ws(', ', nullif(value, ''), nullif(current_setting(key), '')) ELSE value END, true) FROM json_each_text($1::json)`;
+
+/** What must be known before a handler's transaction begins. An ORM shows it only once it has begun. */
+export interface Setup {
+  /** None: the database's default. */
+  isolation?: Isolation | undefined;
+  /** Those of the ORM's own connections, as a JSON object. */
+  settings?: string | undefined;
+}
+
+/** An ORM wants another setup than the inbox has begun with. The handler has not run, so the inbox begins again. */
+export class OtherSetup extends Error {
+  constructor(readonly wanted: Setup) {
+    super(`expected an ORM that keeps to one isolation level and its settings, but it now asks for ${JSON.stringify(wanted)}`);
+  }
+}
 
 /** The inbox's transaction, as a handler borrows it. */
 interface Lent {
   connection: PostgresConnection;
   loan: Loan;
-  /** The level that it was begun with; none for the database's default. */
-  isolation: Isolation | undefined;
+  setup: Setup;
 }
 
 /** Calls a handler with what it gets for the lent connection. */
@@ -39,7 +58,10 @@ export function ormSession<Tx>(
   least: Isolation | undefined,
 ): Session<Tx> {
   wrapConnect(pool);
-  return async <T>({ connection, loan, isolation }: Lent, handle: (tx: Tx) => Promise<T>): Promise<T> => {
+  const knex = new KnexSettings(pool);
+  return async <T>({ connection, loan, setup }: Lent, handle: (tx: Tx) => Promise<T>): Promise<T> => {
+    // These come first, so that what `transaction` sets itself stays.
+    if (setup.settings !== undefined) await connection.query(APPLY_SETTINGS, [setup.settings]);
     const offer = { pool, connection: connection as PostgresConnection | undefined };
     let ended: { result: T } | { error: unknown } | undefined;
     loan.isBeginning = true;
@@ -52,9 +74,12 @@ export function ormSession<Tx>(
             "expected an ORM that begins its transaction on the inbox's connection, but it did not; give both one pool";
           throw TaskError.retry("ROLLED_BACK", text);
         }
-        const wanted = isStronger(loan.wanted, least) ? loan.wanted : least;
-        if (wanted !== isolation) throw new OtherIsolation(wanted);
-        ended = { result: await handle(await adapt(tx, connection, loan.isolation)) };
+        const own = await knex.of(tx, connection);
+        const asked = loan.wanted ?? own.isolation;
+        const wanted = { isolation: isStronger(asked, least) ? asked : least, settings: own.settings };
+        if (wanted.isolation !== setup.isolation || wanted.settings !== setup.settings) throw new OtherSetup(wanted);
+        if (own.isReadOnly) await setReadOnly(connection);
+        ended = { result: await handle(checkingNested(tx, connection, loan.isolation)) };
       } catch (error) {
         ended = { error };
         throw error;

@@ -42,14 +42,18 @@ type Handle = (job: Job, contract: Contract) => Promise<Result>;
 export class Participant<Db = never> {
   readonly #client: Client;
   readonly #inbox: MemoryInbox | PostgresInbox<Db>;
+  readonly #options: ParticipantOptions;
   readonly #timeoutMs: number;
   readonly #queues = new Map<string, { step?: Handle; undo?: Handle }>();
+  /** For each of its handlers, the inbox whose transaction that gets, if any. */
+  readonly #transactions = new Set<PostgresInbox<Db> | undefined>();
 
   /** A participant without steps. It can have up to 16 queues. */
   constructor(client: Client, inbox: MemoryInbox | PostgresInbox<Db>, options: ParticipantOptions = {}) {
     Client.coreOf(client).check("a participant", options, PARTICIPANT);
     this.#client = client;
     this.#inbox = inbox;
+    this.#options = options;
     this.#timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS) ?? 60_000;
   }
 
@@ -74,7 +78,8 @@ export class Participant<Db = never> {
 
   /** As {@link step}, but the handler's changes in the database and the record commit together. So it is never in doubt. */
   stepInTransaction<T = unknown>(queue: string, handler: TransactionHandler<T, Db>, options: DecodeOptions<T> = {}): this {
-    const [inbox, decode] = [this.#postgres(), this.#decoderOf("step", options)];
+    const inbox = this.#postgres();
+    const decode = this.#decoderOf("step", options, inbox);
     return this.#add(queue, "step", (job, contract) =>
       inbox.transactFor(job, this.#timeoutMs, (transaction, leftMs) => {
         const handle = (call: Call) => transaction.guarded((db) => job.handle(decode, (input) => handler(input, call, db)));
@@ -85,7 +90,8 @@ export class Participant<Db = never> {
 
   /** As {@link undo}, but the handler's changes in the database and the record commit together. */
   undoInTransaction<T = unknown>(queue: string, handler: TransactionHandler<T, Db>, options: UndoOptions<T> = {}): this {
-    const [inbox, decode] = [this.#postgres(), this.#decoderOf("undo", options)];
+    const inbox = this.#postgres();
+    const decode = this.#decoderOf("undo", options, inbox);
     return this.#add(queue, "undo", async (job, contract) => {
       // Calls must stay refused even if the handler fails. So this is a transaction of its own.
       const call = await contract.beginUndo(inbox, options.ask);
@@ -103,9 +109,12 @@ export class Participant<Db = never> {
   async run(options: WorkerOptions = {}): Promise<void> {
     if (this.#queues.size === 0) throw new ConfigError("expected a participant with a step or an undo, but it has none");
     const [core, inbox] = [Client.coreOf(this.#client), this.#inbox];
+    for (const transaction of this.#transactions) core.checkTransaction("a participant's run", options, transaction);
     core.check("a participant's run", options, WORKER);
     const run = () => runWorker(core, [...this.#queues.keys()], options, (job) => this.#work(job));
-    return inbox instanceof PostgresInbox ? whilePruning(inbox.pruning("sagas"), (text) => core.warn(text), run) : run();
+    return inbox instanceof PostgresInbox
+      ? whilePruning(inbox.pruning("sagas"), (text) => core.warn(text), options.signal, run)
+      : run();
   }
 
   async #work(job: Job): Promise<Result> {
@@ -120,8 +129,11 @@ export class Participant<Db = never> {
     throw TaskError.permanent("NO_HANDLER", `expected a handler for ${what} on ${queue}, but this worker has none`);
   }
 
-  #decoderOf<T>(direction: "step" | "undo", options: DecodeOptions<T>): Decoder<T> {
+  #decoderOf<T>(direction: "step" | "undo", options: DecodeOptions<T>, inbox?: PostgresInbox<Db>): Decoder<T> {
     const core = Client.coreOf(this.#client);
+    core.checkTransaction(direction, options, inbox);
+    core.checkTransaction("a participant", this.#options, inbox);
+    this.#transactions.add(inbox);
     core.check(direction, options, DECODE, direction === "undo" ? ["ask"] : []);
     return decoderOf(options.decode, core.rpc.codec);
   }

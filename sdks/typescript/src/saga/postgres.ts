@@ -1,10 +1,11 @@
 import { ConfigError } from "../errors.js";
-import { checkOptions, INBOX, warnOnConsole } from "../options.js";
+import { loggingWarnings } from "../notices.js";
+import { checkOptions, checkTransaction, INBOX, warnOnConsole } from "../options.js";
 import { DAY_MS, inRange, now, sleep } from "../time.js";
 import type { Job } from "../worker/job.js";
 import { TaskError } from "../worker/task.js";
-import { ISOLATIONS, OtherIsolation, type Isolation } from "./isolation.js";
-import { ormSession, plainSession, type Session } from "./orm.js";
+import { ISOLATIONS, type Isolation } from "./isolation.js";
+import { ormSession, OtherSetup, plainSession, type Session, type Setup } from "./orm.js";
 import { ROWS, type Pruning } from "./pruning.js";
 import { LONGEST_KEPT_MS, type Transition } from "./record.js";
 import { SCHEMA } from "./schema.js";
@@ -69,18 +70,20 @@ export class PostgresInbox<Db = PostgresConnection> {
   readonly #keepMarkersMs: number;
   readonly #isolation: Isolation | undefined;
   #session: Session<Db> = plainSession;
-  /** The level that the next handler will probably want: an ORM names its own only once the transaction has begun. */
-  #expectedIsolation: Isolation | undefined;
+  /** What the next handler will probably want. */
+  #expected: Setup;
 
   /** An inbox that takes its connections from this pool. */
   constructor(pool: PostgresPool<Db>, options: PostgresInboxOptions = {}) {
-    checkOptions(warnOnConsole, "an inbox", options, INBOX);
     const { isolation } = options;
     if (isolation !== undefined && !ISOLATIONS.includes(isolation)) {
       throw new ConfigError(`expected one of ${ISOLATIONS.join(", ")} as isolation, but got ${String(isolation)}`);
     }
+    checkTransaction("an inbox", options, { isolation });
+    checkOptions(warnOnConsole, "an inbox", options, [INBOX]);
     this.#pool = pool;
-    this.#isolation = this.#expectedIsolation = isolation;
+    this.#isolation = isolation;
+    this.#expected = { isolation };
     this.#keepMarkersMs = inRange("keepMarkersMs", options.keepMarkersMs, 1, 36_500 * DAY_MS) ?? 30 * DAY_MS;
     // Without a listener, a restart of the database ends the process. The pool replaces the connection by itself.
     if (!watchedPools.has(pool)) pool.on("error", () => undefined);
@@ -101,7 +104,9 @@ export class PostgresInbox<Db = PostgresConnection> {
 
   /** Creates the table and its index, unless they exist. */
   async createTable(): Promise<void> {
-    await Transaction.run(this.#pool, (transaction) => transaction.query(SCHEMA, undefined, INSTALL_MS));
+    await Transaction.run(this.#pool, (transaction) =>
+      loggingWarnings(transaction.db, () => transaction.query(SCHEMA, undefined, INSTALL_MS)),
+    );
   }
 
   /**
@@ -119,6 +124,11 @@ export class PostgresInbox<Db = PostgresConnection> {
     return Number((rows[0] as { steps: string }).steps);
   }
 
+  /** @internal The level in its options. */
+  get isolation(): Isolation | undefined {
+    return this.#isolation;
+  }
+
   /** @internal */
   pruning(rows: Pruning["rows"]): Pruning {
     return { pool: this.#pool, rows, keepMs: rows === "markers" ? this.#keepMarkersMs : LONGEST_KEPT_MS };
@@ -133,15 +143,15 @@ export class PostgresInbox<Db = PostgresConnection> {
     const { signal, body } = job.task;
     const [sent, ends] = [new Uint8Array(body), now() + timeoutMs];
     job.dropEarlierProgress();
-    let [isolation, leftMs] = [this.#expectedIsolation, timeoutMs];
+    let [setup, leftMs] = [this.#expected, timeoutMs];
     for (let runs = 1; ; runs++) {
       try {
-        const begin = { session: this.#session, isolation, idleMs: timeoutMs, signal };
+        const begin = { ...setup, session: this.#session, idleMs: timeoutMs, signal };
         return await this.#transact((transaction) => work(transaction, leftMs), begin);
       } catch (error) {
         if (runs === RUNS_MAX) throw error;
-        if (error instanceof OtherIsolation) {
-          isolation = this.#expectedIsolation = error.wanted;
+        if (error instanceof OtherSetup) {
+          setup = this.#expected = error.wanted;
           continue;
         }
         if (!(error instanceof TaskError) || error.kind !== "retry" || error.code !== SERIALIZATION_FAILURE) throw error;

@@ -23,9 +23,14 @@ export interface Pruning {
 const lastBatches = new WeakMap<object, Promise<unknown>>();
 
 /** Runs a worker, and deletes old rows meanwhile: now, and then every hour. */
-export async function whilePruning(pruning: Pruning, warn: (text: string) => void, work: () => Promise<void>): Promise<void> {
+export async function whilePruning(
+  pruning: Pruning,
+  warn: (text: string) => void,
+  stop: AbortSignal | undefined,
+  work: () => Promise<void>,
+): Promise<void> {
   const ended = new AbortController();
-  void keepPruning(pruning, ended.signal, warn);
+  if (!stop?.aborted) void keepPruning(pruning, ended.signal, warn);
   await work().finally(() => ended.abort());
 }
 

@@ -2,9 +2,10 @@ import { textOf } from "../errors.js";
 import { TIMER_MAX_MS, within } from "../time.js";
 import { chainOf, codeOf } from "../worker/causes.js";
 import { TaskError } from "../worker/task.js";
+import { AFTER_HANDLER } from "./after-handler.js";
 import { isolationOf, type Isolation } from "./isolation.js";
 import { followsFailure, lend, wentOnError, type Loan } from "./nested.js";
-import { plainSession, type Session } from "./orm.js";
+import { plainSession, type Session, type Setup } from "./orm.js";
 import type { PostgresConnection, PostgresPool } from "./postgres.js";
 import type { State, StepRecord, Store, Transition } from "./record.js";
 import { inTransaction } from "./scope.js";
@@ -33,15 +34,6 @@ const CLOSE_GUARD = "CLOSE ticketrail_guard";
 // A handler may set another path or role, which would send the inbox's record to another table, or forbid it.
 const SAVE_SETTINGS = `SELECT set_config('ticketrail.search_path', current_setting('search_path'), true),
   set_config('ticketrail.role', current_setting('role'), true)`;
-// Its deferred triggers run first, while its own settings still hold.
-const RESTORE_SETTINGS = `DO $$ BEGIN
-  IF (current_setting('search_path'), current_setting('role'))
-    <> (nullif(current_setting('ticketrail.search_path'), ''), nullif(current_setting('ticketrail.role'), '')) THEN
-    SET CONSTRAINTS ALL IMMEDIATE;
-    PERFORM set_config('role', current_setting('ticketrail.role'), true),
-      set_config('search_path', current_setting('ticketrail.search_path'), true);
-  END IF;
-END $$`;
 /** The database's encoding lacks a character. */
 const LACKING = new Set(["22P05", "22021"]);
 
@@ -69,11 +61,9 @@ interface Row {
 }
 
 /** How a transaction begins. */
-export interface Begin<Db> {
+export interface Begin<Db> extends Setup {
   /** What a handler gets for it. */
   session: Session<Db>;
-  /** None: the database's default. */
-  isolation: Isolation | undefined;
   /** PostgreSQL ends it if no statement comes for this long: a worker that stands still must not lock a record for ever. */
   idleMs: number;
   /** Ends it when its message is given up: a handler that ignores the signal must not keep the connection. */
@@ -140,7 +130,7 @@ export class Transaction<Db> implements Store {
   async guarded<T>(handle: (db: Db) => Promise<T>): Promise<T> {
     await this.query(`${OPEN_GUARD}; ${SAVE_SETTINGS}`).catch((error: unknown) => Promise.reject(asTaskError(error)));
     const [db, takeBack, loan] = lend(this.db, this.#isolation);
-    const lent = { connection: db, loan, isolation: this.#begin.isolation };
+    const lent = { connection: db, loan, setup: this.#begin };
     let done;
     try {
       done = await inTransaction(() => this.#begin.session(lent, handle));
@@ -149,7 +139,7 @@ export class Transaction<Db> implements Store {
     } finally {
       takeBack();
     }
-    await this.query(`${CLOSE_GUARD}; ${RESTORE_SETTINGS}`).catch((error: unknown) => {
+    await this.query(`${CLOSE_GUARD}; ${AFTER_HANDLER}`).catch((error: unknown) => {
       if (followsFailure(error)) throw conflictIn(loan.lastCause) ?? wentOnError(loan.lastCause);
       throw codeOf(error) === NO_SUCH_CURSOR ? asTaskError(error) : (deferredFailure(error) ?? asTaskError(error));
     });
@@ -246,7 +236,7 @@ function isOutage(error: unknown): boolean {
   return OUTAGES.some((outage) => state.startsWith(outage));
 }
 
-/** A deferred constraint is checked after the handler, but it is the handler that has broken it. */
+/** Deferred constraints and table locks are checked after the handler, but the failure is the handler's. */
 function deferredFailure(cause: unknown): TaskError | undefined {
   const state = sqlStateOf(cause);
   return state === undefined || isOutage(cause) ? undefined : TaskError.retry(state, textOf(cause), { cause });

@@ -62,7 +62,7 @@ export class TestServer {
 
   /** Starts one node with an empty directory, and waits until it is ready. */
   static async start(options: TestServerOptions = {}): Promise<TestServer> {
-    checkOptions(warnOnConsole, "a test server", options, ["program", "databaseUrl"]);
+    checkOptions(warnOnConsole, "a test server", options, [["program", "databaseUrl"]]);
     const { program = findProgram(), databaseUrl } = options;
     const isForTests = await hasTestMode(program);
     if (!isForTests && databaseUrl !== undefined) {

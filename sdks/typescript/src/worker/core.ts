@@ -3,8 +3,9 @@ import { Worker } from "node:worker_threads";
 import { KEEPER_SOURCE } from "../../target/generated/keeper-source.js";
 import { textOf } from "../errors.js";
 import { aroundSend, type Hook, type Operation } from "../hook.js";
-import { checkOptions, once } from "../options.js";
+import { CALL, checkOptions, checkTransaction, CLIENT, isolationIn, once } from "../options.js";
 import { Rpc } from "../rpc/rpc.js";
+import type { Isolation } from "../saga/isolation.js";
 import { isInTransaction } from "../saga/scope.js";
 import type { ClientOptions, Logger, Settings } from "../settings.js";
 import { Sharing } from "../sharing.js";
@@ -28,9 +29,18 @@ export class Core {
   readonly warnOnce = once((text) => this.warn(text));
   readonly #logger: Logger;
   readonly #tokenFunction: ClientOptions["tokenFunction"];
+  /** A level in the client's options matters only once it has a handler in a transaction. */
+  readonly #isolation: object;
+  /** The client's settings, by the names of their options. */
+  readonly #applied: Record<string, unknown>;
   #thread: Thread | undefined;
 
-  constructor(settings: Settings, { logger = console, tokenFunction, codec, hooks = [] }: ClientOptions) {
+  constructor(settings: Settings, options: ClientOptions) {
+    const { logger = console, tokenFunction, codec, hooks = [] } = options;
+    const { namespace, timeoutMs, followHints, files } = settings;
+    const paths = { tokenFile: files.token, caFile: files.ca, certFile: files.cert, keyFile: files.key };
+    this.#applied = { namespace, timeoutMs, followHints, ...paths };
+    this.#isolation = isolationIn(options);
     this.rpc = new Rpc(settings, { onWarning: this.warnOnce, tokenSource: tokenFunction, codec });
     this.sharing = new Sharing(this.rpc);
     this.#tokenFunction = tokenFunction;
@@ -58,7 +68,13 @@ export class Core {
 
   /** Refuses, or warns once of, each option that `what` does not have. */
   check(what: string, options: object | undefined, ...known: (readonly string[])[]): void {
-    checkOptions(this.warnOnce, what, options, ...known);
+    checkOptions(this.warnOnce, what, options, known, known.includes(CALL) || known.includes(CLIENT) ? this.#applied : {});
+  }
+
+  /** Refuses options of `what` or of the client that ask for another transaction than a handler gets: that of `inbox`, or none. */
+  checkTransaction(what: string, options: object | undefined, inbox?: { isolation: Isolation | undefined }): void {
+    checkTransaction(what, options, inbox);
+    checkTransaction("a client", this.#isolation, inbox);
   }
 
   warn(text: string): void {

@@ -168,7 +168,7 @@ export class Job {
     }
   }
 
-  /** A hook has returned a value after its handler's success. It cannot see that result, so this is often by accident. */
+  /** A hook has returned a value after its handler's success. It cannot see that result, so only a marked value replaces it. */
   async #replaced(result: Result, returned: unknown): Promise<Result> {
     const [hook, { commit }] = [`a hook on ${this.task.queue}`, partsOf(returned)];
     if (commit && result.commit && Object.keys(commit).length === 0) {
@@ -178,21 +178,8 @@ export class Job {
     if (isWithOutput(returned)) return { output: (await this.#resultOf(returned)).output, commit: result.commit };
     // This is what `Promise.all([next(), …])` gives.
     if (Array.isArray(returned) && returned.includes(undefined)) return result;
-    try {
-      encodeOutput(returned, this.host.codec);
-    } catch {
-      this.host.warnOnce(`${hook} returns a value that cannot be an output, so the handler's stays; return nothing`);
-      return result;
-    }
-    if (result.output.length > 0) {
-      // This is what `list.push(…)`, `set.delete(…)` or `count++` gives.
-      if (typeof returned === "number" || typeof returned === "boolean") {
-        this.host.warnOnce(`${hook} returns a ${typeof returned}, which does not replace the handler's output; return nothing`);
-        return result;
-      }
-      this.host.warnOnce(`${hook} replaces the handler's output; return nothing to keep it, or withOutput(output) to mean it`);
-    }
-    return { output: (await this.#resultOf(returned)).output, commit: result.commit };
+    this.host.warnOnce(`${hook} returns a value, which is ignored; return nothing, or withOutput(output) to replace the output`);
+    return result;
   }
 
   #encodeCommit(commit: Commit): Promise<Uint8Array> {
@@ -209,9 +196,14 @@ export class Job {
     if (isLazy(output))
       throw new Error("expected a handler that has done its work, but it returned a generator, stream or promise");
     requireData(output, new Set());
-    if (!hasCommit && isBareCommit(output)) {
+    const bare = hasCommit ? undefined : isBareCommit(output);
+    if (bare === "perhaps") {
+      this.host.warnOnce(
+        `an output on ${this.task.queue} looks like a commit, but is only data; return withCommit(commit, output) to make its changes, or withCommit({}, output) if it is data`,
+      );
+    } else if (bare) {
       throw new Error(
-        "expected data as the output, but it has the changes of a commit; return withCommit(commit, output), and do not copy that",
+        "expected data as the output, but it is a commit; return withCommit(commit, output) itself, or withCommit({}, output) for data",
       );
     }
     try {

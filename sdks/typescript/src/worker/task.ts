@@ -118,7 +118,7 @@ export class TaskError extends Error {
     options: { delayMs?: number | undefined; dependency?: string | undefined; cause?: unknown } = {},
   ) {
     super(text, options);
-    checkOptions(warnOnConsole, "a TaskError", options, ["delayMs", "dependency", "cause"]);
+    checkOptions(warnOnConsole, "a TaskError", options, [["delayMs", "dependency", "cause"]]);
     this.kind = kind;
     this.code = code;
     this.delayMs = options.delayMs;

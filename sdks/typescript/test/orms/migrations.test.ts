@@ -65,6 +65,15 @@ it("drizzle-kit generate and migrate work after installSchema", (t) => {
   return survive(t, "generated", installingOnce(migrate));
 });
 
+it("Prisma's migration commands find the database", async () => {
+  // Prisma names its database before it calls the schema engine, which it would otherwise download.
+  const env = { ...process.env, CHECKPOINT_DISABLE: "1", PRISMA_SCHEMA_ENGINE_BINARY: "/bin/false" };
+  const { stdout } = await promisify(execFile)("node_modules/.bin/prisma", ["migrate", "status"], { env }).catch(
+    (error) => error,
+  );
+  assert.match(stdout, new RegExp(`PostgreSQL database .* at "${new URL(url ?? "").host}"`));
+});
+
 it("a migration of Knex installs the tables", (t) => {
   const up = async (knex: Knex) => {
     await knex.raw("CREATE TABLE orders ()");

@@ -1,7 +1,7 @@
 // The outbox and the inbox with the real drivers and ORMs. `tasks test-shop` runs this.
 
 import assert from "node:assert/strict";
-import { after, before, describe, it } from "node:test";
+import { after, before, describe, it, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { inspect } from "node:util";
 
@@ -377,14 +377,77 @@ it("a handler that rolls back Knex's transaction is not marked as done", async (
   assert.equal(result?.state === "deadLettered" && result.code, "ROLLED_BACK");
 });
 
-it("a handler has Knex's searchPath, and the inbox has its own", async (t) => {
-  await pool.query(`CREATE SCHEMA "Tenant"; CREATE TABLE "Tenant".effects (name text)`);
-  const [orm, knex] = [withKnex(), createKnex({ client: "pg", connection: url, searchPath: ["Tenant"] })];
+/** A Knex of its own beside the inbox's pool. `first` runs in its transaction before the handler. */
+function knexWith(t: TestContext, config: Knex.Config, first = "SELECT", own = pool): Orm<Knex.Transaction> {
+  const [orm, knex] = [withKnex(), createKnex({ client: "pg", ...config })];
   t.after(() => Promise.all([orm.close(), knex.destroy()]));
-  const inbox = new PostgresInbox(pool).withOrm<Knex.Transaction>((run, connection) => knex.transaction(run, { connection }));
-  const result = await handled({ ...orm, inbox }, "knex.path", async (_, __, tx) => void (await orm.write(tx, "knex.path")));
-  const written = [await count(`"Tenant".effects WHERE name`, "knex.path"), await effects("knex.path")];
-  assert.deepEqual([result?.state, ...written], ["acked", 1, 0]);
+  const inbox = new PostgresInbox(own).withOrm<Knex.Transaction>((run, connection) =>
+    knex.transaction((tx) => tx.raw(first).then(() => run(tx)), { connection }),
+  );
+  return { ...orm, inbox };
+}
+
+it("a handler has Knex's searchPath unless withOrm sets one, and still finds the outbox", async (t) => {
+  await pool.query(`CREATE SCHEMA "Tenant"; CREATE TABLE "Tenant".effects (name text)`);
+  for (const [queue, config, first] of [
+    ["knex.path", { connection: url, searchPath: ["Tenant"] }, undefined],
+    ["knex.bare", { searchPath: "Tenant" }, undefined],
+    ["knex.tenant", { connection: url, searchPath: "public" }, `SET LOCAL search_path TO "Tenant", public`],
+  ] as const) {
+    const orm = knexWith(t, config, first);
+    const result = await handled(orm, queue, async (_, __, tx) => {
+      await orm.write(tx, queue);
+      await client.outbox(tx).queue(`${queue}.next`).send(1);
+    });
+    const written = [await count(`"Tenant".effects WHERE name`, queue), await effects(queue), await rows(`${queue}.next`)];
+    assert.deepEqual([failureOf(result), ...written], ["", 1, 0, 1], queue);
+  }
+});
+
+it("a Knex on a second database is refused, however it is set up", async (t) => {
+  for (const [index, connection] of [{ connectionString: secondUrl }, () => ({ connectionString: secondUrl })].entries()) {
+    const result = await handled(knexWith(t, { connection }), `knex.other-${index}`, () => assert.fail("it ran"));
+    assert.match(failureOf(result), /^ROLLED_BACK .*set up for second/);
+  }
+});
+
+it("a handler has the settings of Knex's connections, and else those of the inbox's pool", async (t) => {
+  await pool.query("CREATE ROLE clerk");
+  const own = new pg.Pool({ connectionString: url, options: "-c statement_timeout=50s -c lock_timeout=40s" });
+  t.after(() => own.end());
+  let connections = 0;
+  const afterCreate = (db: pg.Client, done: () => void) => (
+    connections++,
+    db.query("SET timezone = 'Asia/Tokyo'; SET ROLE clerk", done)
+  );
+  const options = "-c default_transaction_isolation=serializable -c default_transaction_read_only=on";
+  const connection = { connectionString: url, statement_timeout: 30_000, options };
+  const orm = knexWith(t, { connection, pool: { afterCreate } }, undefined, own);
+  const names = ["transaction_isolation", "transaction_read_only", "statement_timeout", "lock_timeout", "timezone", "role"];
+  const sql = `SELECT ARRAY[${names.map((name) => `current_setting('${name}')`).join()}] AS all`;
+  for (const queue of ["knex.first", "knex.again"]) {
+    const result = await handled(orm, queue, async (_, __, tx) => (await tx.raw(sql)).rows[0].all);
+    assert.deepEqual(result, { state: "acked", output: ["serializable", "on", "30s", "40s", "Asia/Tokyo", "clerk"] });
+  }
+  assert.equal(connections, 1);
+  assert.deepEqual((await own.query(sql)).rows[0].all.slice(0, 3), ["read committed", "off", "50s"]);
+});
+
+it("a nested transaction of Knex or Drizzle that is read-only cannot write, and the handler then can", async (t) => {
+  const check = async <Tx extends Database>(orm: Orm<Tx>, queue: string) => {
+    t.after(() => orm.close());
+    const write = async (tx: Tx) => void (await orm.write(tx, queue));
+    let refusal: unknown;
+    const result = await handled(orm, queue, async (_, __, tx) => {
+      await orm.nest?.(tx, write, "readOnly").then(undefined, (error) => (refusal = error));
+      await orm.nest?.(tx, async (inner) => void (await orm.run(inner, "SELECT 1")), "readOnly");
+      await write(tx);
+    });
+    assert.deepEqual([failureOf(result), await effects(queue)], ["", 1]);
+    assert.match(inspect(refusal), /read-only transaction/);
+  };
+  await check(withKnex(), "knex.reading");
+  await check(withDrizzle(), "drizzle.reading");
 });
 
 it("a send beside Drizzle's nested transactions has the fate of an insert", async (t) => {

@@ -22,8 +22,8 @@ export interface Orm<Tx extends Database> {
   /** The same inbox, whose ORM asks for a mode. */
   inboxIn(mode: Mode): PostgresInbox<Tx>;
   transaction(work: (tx: Tx) => Promise<void>, mode?: Mode): Promise<unknown>;
-  /** Begins a transaction in `tx`. Kysely cannot. */
-  nest?(tx: Tx, work: (inner: Tx) => Promise<void>, mode?: "serializable"): PromiseLike<unknown>;
+  /** Begins a transaction in `tx`. Kysely cannot, and only Knex and Drizzle have an option for `readOnly`. */
+  nest?(tx: Tx, work: (inner: Tx) => Promise<void>, mode?: Mode): PromiseLike<unknown>;
   /** Adds a row to the table `effects`, in the ORM's own way. */
   write(tx: Tx, name: string): PromiseLike<unknown>;
   /** Runs a statement, as early as the ORM can. */
