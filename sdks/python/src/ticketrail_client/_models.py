@@ -1,19 +1,24 @@
-"""Reads a Pydantic model with the exact value of each `Decimal` and `int`.
+"""Reads a Pydantic model as `model_validate_json` does, but with the exact value of each `Decimal` and `int`.
 
-Pydantic reads a fraction in JSON as a double, whatever its field. So the model's core schema says which fractions go to such a
-field, and they are replaced before the one validation. Its validators and constraints then see the exact value.
+Pydantic reads a fraction in JSON as a double, whatever its field. If a double cannot hold it, the schema says who may get it:
+
+- Only a Decimal: it is quoted, so that validators and constraints see all its digits.
+- No Decimal: it stays a double.
+- A Decimal or something else, such as a validator that runs first: it stays a double, and `_with_digits` checks the result.
 """
 
 from __future__ import annotations
 
-import functools
+import dataclasses
+import inspect
+import itertools
 import json
 import math
 import re
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Iterator, Mapping
 from decimal import Decimal
-from typing import Any, NamedTuple
+from typing import Any
 
 from . import _digits
 from ._digits import Fraction
@@ -27,14 +32,7 @@ _ANY: _Schema = {"type": "any"}
 _CODE: _Schema = {"type": "code"}
 _RUNS_FIRST = ("function-before", "function-wrap", "function-plain")
 _WRAPPED = ("schema", "lax_schema", "json_schema")
-_NOT_FOR_VALIDATION = ("default", "metadata", "strict_schema")
-
-
-class _Model(NamedTuple):
-    schema: _Schema
-    definitions: dict[str, _Schema]
-    has_decimal: bool
-    is_strict: bool
+_SCALARS = ("none", "bool", "int", "float", "decimal", "str", "literal")
 
 
 def load(kind: Any, body: bytes) -> Any:
@@ -45,62 +43,69 @@ def load(kind: Any, body: bytes) -> Any:
 
 def load_parsed(kind: Any, parsed: Any) -> Any:
     """`parsed` comes from `_digits.parse`."""
-    model = _describe(kind)
-    reading = _Reading(model)
-    prepared = reading.prepare(parsed, [model.schema])
-    # From Python's objects, a strict model takes neither a string for a time nor a float for a Decimal.
-    if reading.needs_floats and not model.is_strict:
-        return kind.model_validate(prepared)
-    return kind.model_validate_json(json.dumps(_quote(prepared)))
+    reading = _Reading()
+    prepared = reading.prepare(parsed, [dict(getattr(kind, "__pydantic_core_schema__", _ANY))])
+    model = kind.model_validate_json(json.dumps(prepared))
+    return _with_digits(kind, prepared, model) if reading.is_in_doubt else model
 
 
-@functools.lru_cache(maxsize=256)
-def _describe(kind: Any) -> _Model:
-    schema = dict(getattr(kind, "__pydantic_core_schema__", _ANY))
-    nodes = list(_nodes(schema))
-    return _Model(
-        schema,
-        definitions={node["ref"]: node for node in nodes if isinstance(node.get("ref"), str)},
-        has_decimal=any(node.get("type") == "decimal" for node in nodes),
-        is_strict=any(node.get("strict") is True for node in nodes),
-    )
+def _with_digits(kind: Any, prepared: Any, model: Any) -> Any:
+    """Returns `model` if none of its Decimals has lost digits, or else a twin that has them all.
+
+    The twin is made from Python's objects, where a float can keep its digits. Pydantic has other rules for those, such as a
+    string for `UUID | str`, so the twin counts only if it has the same types throughout.
+    """
+    parts = _contents(model)
+    if not any(isinstance(part, Decimal) for part in parts):
+        return model
+    twin = kind.model_validate(prepared, strict=False)
+    pairs = list(itertools.zip_longest(parts, _contents(twin)))
+    if all(str(ours) == str(theirs) for ours, theirs in pairs if isinstance(ours, Decimal)):
+        return model
+    # JSON may have bytes as base64.
+    if all(ours == theirs if isinstance(ours, bytes) else type(ours) is type(theirs) for ours, theirs in pairs):
+        return twin
+    raise ValueError(f"expected exact numbers, but a Decimal of {kind.__name__} would lose digits; send it as a string")
 
 
-def _nodes(part: object) -> Iterator[_Schema]:
-    if isinstance(part, dict):
-        yield part
-        # Otherwise its keys are the names of fields.
-        is_schema = isinstance(part.get("type"), str)
-        part = [inner for key, inner in part.items() if not (is_schema and key in _NOT_FOR_VALIDATION)]
-    if isinstance(part, list | tuple):
-        for inner in part:
-            yield from _nodes(inner)
-
-
-def _quote(value: Any) -> Any:
-    if isinstance(value, dict):
-        return {key: _quote(inner) for key, inner in value.items()}
-    if isinstance(value, list):
-        return [_quote(inner) for inner in value]
-    return value.text if isinstance(value, Fraction) else value
+def _contents(model: Any) -> list[Any]:
+    """The model and all that is in it. On the way, the Fractions in dicts, lists and attributes become plain floats."""
+    found, seen = [model], set()
+    for value in found:
+        if id(value) in seen or inspect.ismodule(value):
+            continue
+        seen.add(id(value))
+        if isinstance(value, dict | list):
+            for key, inner in list(value.items() if isinstance(value, dict) else enumerate(value)):
+                if isinstance(inner, Fraction):
+                    inner = value[key] = float(inner)
+                found.append(inner)
+        elif isinstance(value, tuple | set | frozenset | deque):
+            found += value
+        elif dataclasses.is_dataclass(value) and not hasattr(value, "__dict__"):
+            found += [getattr(value, field.name, None) for field in dataclasses.fields(value)]
+        else:
+            found += [held for name in ("__dict__", "__pydantic_extra__") if isinstance(held := getattr(value, name, None), dict)]
+    return found
 
 
 class _Reading:
-    def __init__(self, model: _Model) -> None:
-        self._model = model
-        # Whether something other than a Decimal may get one of the Fractions, and so must not find a string there.
-        self.needs_floats = False
+    def __init__(self) -> None:
+        self._definitions: dict[str, _Schema] = {}
+        # Whether a Fraction is left, which a Decimal may get as a double.
+        self.is_in_doubt = False
 
     def prepare(self, value: Any, schemas: list[_Schema]) -> Any:
-        """Leaves a Fraction only where a Decimal may need its digits."""
         if not isinstance(value, dict | list | Fraction):
             return value
-        readers = [reader for schema in schemas for reader in self._readers(schema, value)]
+        readers = [reader for schema in schemas for reader in self._readers(schema)]
         if isinstance(value, Fraction):
             return self._number(value, {reader["type"] for reader in readers})
+        if isinstance(value, dict) and _CODE not in readers:
+            readers = [reader for reader in readers if not self._has_other_tag(reader, value)] or readers
         parts: defaultdict[str | int, list[_Schema]] = defaultdict(list)
         for reader in readers:
-            for key, schema in _parts(reader, value):
+            for key, schema in () if reader["type"] in _SCALARS else _parts(reader, value):
                 parts[key].append(schema)
         if isinstance(value, list):
             return [self.prepare(inner, parts[index]) for index, inner in enumerate(value)]
@@ -113,30 +118,41 @@ class _Reading:
         except ArithmeticError:
             # Its exponent is too large even for a Decimal.
             exact = Decimal("NaN")
-        if "decimal" in types or (types == {"code"} and self._model.has_decimal):
-            if exact == Decimal(repr(double)):
-                return double
-            self.needs_floats |= not types <= {"decimal", "int", "none"}
-            return fraction
-        is_for_int = "int" in types and types.isdisjoint({"float", "any"})
+        is_for_int = "int" in types and types.isdisjoint({"float", "any", "decimal"})
         if is_for_int and math.isfinite(double) and double.is_integer() and exact != int(double):
-            # Pydantic refuses the text of a fraction.
-            return int(exact) if exact == exact.to_integral_value() else fraction.text
-        return double
+            if exact != exact.to_integral_value():
+                raise ValueError(f"expected an integer, but got {fraction.text}")
+            return int(exact)
+        if types.isdisjoint({"decimal", "code"}) or exact == Decimal(repr(double)):
+            return double
+        if types <= {"decimal", "int", "none"}:
+            return fraction.text
+        self.is_in_doubt = True
+        return fraction
 
-    def _readers(self, schema: _Schema, value: Any) -> Iterator[_Schema]:
-        """The schemas that may get the value itself, without those that only pass it on."""
+    def _has_other_tag(self, reader: _Schema, value: dict[str, Any]) -> bool:
+        """Whether a `Literal` field rules out this member of a union."""
+        fields = reader.get("fields", {})
+        for name, field in fields.items() if isinstance(fields, Mapping) else ((each.get("name"), each) for each in fields):
+            key = field.get("validation_alias", name)
+            if isinstance(key, str) and isinstance(tag := value.get(key), str | int):
+                allowed = [each.get("expected") for each in self._readers(field["schema"])]
+                if all(allowed) and not any(tag == getattr(each, "value", each) for tags in allowed for each in tags or ()):
+                    return True
+        return False
+
+    def _readers(self, schema: _Schema) -> Iterator[_Schema]:
+        """The schemas that may get a value itself, without those that only pass it on."""
         kind = schema["type"]
-        if kind in _RUNS_FIRST or schema.get("custom_init"):
+        self._definitions.update((each["ref"], each) for each in (schema, *schema.get("definitions", ())) if "ref" in each)
+        if kind in _RUNS_FIRST or schema.get("custom_init") or callable(schema.get("discriminator")):
             yield _CODE
         if kind == "definition-ref":
-            inner = [self._model.definitions[schema["schema_ref"]]]
+            inner = [self._definitions.get(schema["schema_ref"], _CODE)]
         elif kind == "union":
-            inner = _members(schema, value)
+            inner = [choice[0] if isinstance(choice, tuple) else choice for choice in schema["choices"]]
         elif kind == "tagged-union":
-            tag = value.get(key) if isinstance(key := schema["discriminator"], str) and isinstance(value, dict) else None
-            choices = schema["choices"]
-            inner = [choices[tag]] if isinstance(tag, str) and tag in choices else list(choices.values())
+            inner = list(schema["choices"].values())
         elif kind == "call":
             inner = [schema["arguments_schema"]]
         else:
@@ -144,15 +160,7 @@ class _Reading:
             if not inner and kind != "function-plain":
                 yield schema
         for each in inner:
-            yield from self._readers(each, value)
-
-
-def _members(union: _Schema, value: Any) -> list[_Schema]:
-    members = [choice[0] if isinstance(choice, tuple) else choice for choice in union["choices"]]
-    if isinstance(value, Fraction) and union.get("mode") != "left_to_right":
-        # Pydantic prefers the member that needs no conversion.
-        return [member for member in members if member["type"] in ("float", "any")] or members
-    return members
+            yield from self._readers(each)
 
 
 def _parts(reader: _Schema, value: dict[str, Any] | list[Any]) -> Iterator[tuple[str | int, _Schema]]:
