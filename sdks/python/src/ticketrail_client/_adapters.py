@@ -10,6 +10,7 @@ import contextlib
 import contextvars
 import inspect
 import sys
+import weakref
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Any, Protocol
@@ -26,6 +27,8 @@ _PROBE = ("SAVEPOINT ticketrail_outbox", "RELEASE ticketrail_outbox")
 _NO_TRANSACTION = "25P01"
 _UNDEFINED_TABLE = "42P01"
 _in_run_handler = contextvars.ContextVar("ticketrail_in_run_handler", default=False)
+# The blocks of a TestCase whose client is making a request. Not a flag: a streamed response that nobody reads never finishes.
+blocks_around_request: weakref.WeakSet[Any] = weakref.WeakSet()
 
 
 class OutboxAdapter(Protocol):
@@ -120,8 +123,9 @@ def counting_test_transaction() -> Iterator[None]:
 
 def is_open_in_django(connection: Any) -> bool:
     if connection.in_atomic_block:
-        # A TestCase's block stands for that of a request or an inbox, if production would have one.
-        counts_test = connection.settings_dict["ATOMIC_REQUESTS"] or _in_run_handler.get()
+        # A TestCase's block stands for that of an inbox, or of a view that is called directly. A request has Django's own.
+        is_in_request = any(block in blocks_around_request for block in connection.atomic_blocks)
+        counts_test = (connection.settings_dict["ATOMIC_REQUESTS"] and not is_in_request) or _in_run_handler.get()
         # `commit_on_exit` is false if autocommit was off before the outermost block.
         return _dual_write.is_in_atomic(connection) or counts_test or not connection.commit_on_exit
     return not connection.get_autocommit()

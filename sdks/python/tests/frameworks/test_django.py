@@ -119,13 +119,15 @@ def test_migrate_hides_no_table_that_is_later_in_the_search_path(transactional_d
         runs("RESET search_path; DROP SCHEMA app CASCADE")()
 
 
-def test_migrate_logs_that_it_has_left_a_busy_table(transactional_db: None, caplog: pytest.LogCaptureFixture) -> None:
+def test_the_next_migrate_upgrades_a_table_that_was_busy(transactional_db: None, caplog: pytest.LogCaptureFixture) -> None:
     call_command("migrate", "ticketrail", "0001")
     runs("DROP INDEX ticketrail_inbox_age; SET lock_timeout = 10")()
     try:
         with psycopg.connect(_url(connection)) as writer:
             writer.execute("DELETE FROM ticketrail_inbox")
             call_command("migrate", "ticketrail")
+        call_command("migrate")
+        assert column(_url(connection), "SELECT to_regclass('ticketrail_inbox_age') IS NOT NULL") == [True]
     finally:
         runs(f"RESET lock_timeout; {schema.INBOX}")()
     assert "ticketrail_inbox is pruned without an index" in caplog.text

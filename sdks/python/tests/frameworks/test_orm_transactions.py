@@ -3,14 +3,16 @@
 import asyncio
 import contextlib
 import functools
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
-from django.core.handlers.base import BaseHandler
+from asgiref.sync import async_to_sync
+from django import test
 from django.db import connection, connections, transaction
 from django.db.backends.signals import connection_created
-from django.http import HttpRequest
+from django.http import HttpRequest, HttpResponse
+from django.urls import path
 from sqlalchemy import create_engine, event, exc, text
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import Session, sessionmaker
@@ -186,24 +188,70 @@ def test_the_innermost_block_must_be_of_the_outboxs_database(stack: Django) -> N
     ]
 
 
+@pytest.fixture(params=["wsgi", "asgi"])
+def get(request: pytest.FixtureRequest, settings: Any) -> Callable[..., Any]:
+    """Requests a view through Django's test client."""
+
+    def get(view: Callable[..., Any], **arguments: object) -> Any:
+        settings.ROOT_URLCONF = type("Urls", (), {"urlpatterns": [path("", view, arguments)]})
+        return test.Client().get("/") if request.param == "wsgi" else async_to_sync(test.AsyncClient().get)("/")
+
+    return get
+
+
 @only_django
 @pytest.mark.parametrize("order", [("default", "billing"), ("billing", "default")])
-def test_atomic_requests_work_in_any_order(stack: Django, monkeypatch: pytest.MonkeyPatch, order: tuple[str, str]) -> None:
-    def view(request: HttpRequest, fails: bool) -> None:
+def test_atomic_requests_work_in_any_order(
+    stack: Django, monkeypatch: pytest.MonkeyPatch, order: tuple[str, str], get: Callable[..., Any]
+) -> None:
+    def view(request: HttpRequest, fails: bool) -> HttpResponse:
         send(f"fails: {fails}")
         with block("billing"), pytest.raises(RuntimeError, match="but it is of 'billing'"):
             send("in a block of the view")
         if fails:
             raise KeyError
+        return HttpResponse()
 
     for alias in order:
         monkeypatch.setitem(connections[alias].settings_dict, "ATOMIC_REQUESTS", True)
     monkeypatch.setattr(connections, "settings", {alias: connections[alias].settings_dict for alias in order})
-    atomic_view = BaseHandler().make_view_atomic(view)
-    atomic_view(HttpRequest(), fails=False)
+    get(view, fails=False)
     with pytest.raises(KeyError):
-        atomic_view(HttpRequest(), fails=True)
+        get(view, fails=True)
     assert column(stack.url, GROUPS) == ["fails: False"]
+
+
+@only_django
+def test_a_programs_decorator_is_not_taken_for_atomic_requests(
+    stack: Django, monkeypatch: pytest.MonkeyPatch, get: Callable[..., Any]
+) -> None:
+    def charge(request: HttpRequest) -> HttpResponse:
+        send("in their block")
+        return HttpResponse()
+
+    def with_helper(request: HttpRequest) -> HttpResponse:
+        return transaction.atomic("billing")(charge)(request)
+
+    for alias in connections:
+        monkeypatch.setitem(connections[alias].settings_dict, "ATOMIC_REQUESTS", True)
+    exempt = transaction.non_atomic_requests("billing")
+    for view in (exempt(transaction.atomic("billing")(charge)), exempt(with_helper), transaction.atomic("billing")(charge)):
+        with pytest.raises(RuntimeError, match="but it is of 'billing'"):
+            get(view)
+    assert column(stack.url, GROUPS) == []
+
+
+@pytest.mark.django_db(databases="__all__")
+def test_the_transaction_of_a_test_does_not_count_in_a_request(monkeypatch: pytest.MonkeyPatch, get: Callable[..., Any]) -> None:
+    def view(request: HttpRequest) -> HttpResponse:
+        send("from a view")
+        return HttpResponse()
+
+    monkeypatch.setitem(connection.settings_dict, "ATOMIC_REQUESTS", True)
+    assert get(view).status_code == 200
+    with pytest.raises(RuntimeError, match=r"transaction\.atomic"):
+        get(transaction.non_atomic_requests(lambda request: view(request)))
+    assert view(HttpRequest()).status_code == 200
 
 
 @only_django

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import inspect
 import itertools
 import re
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from types import FrameType
 from typing import Any, NamedTuple
@@ -49,10 +50,21 @@ class _Blocks(list[Any]):
 
     def _is_django(self, opener: FrameType) -> bool:
         module = opener.f_globals.get("__name__", "")
-        if module == "contextlib" and self._connection.settings_dict["ATOMIC_REQUESTS"] and not is_in_atomic(self._connection):
-            # For ATOMIC_REQUESTS, Django decorates the view.
-            return isinstance(next(iter(opener.f_locals.get("args", ())), None), HttpRequest)
+        if module == "contextlib" and self._connection.settings_dict["ATOMIC_REQUESTS"]:
+            return _decorates_resolved_view(opener.f_locals)
         return bool(module.startswith("django."))
+
+
+def _decorates_resolved_view(call: Mapping[str, Any]) -> bool:
+    """For ATOMIC_REQUESTS, Django decorates the view that the URL has led to. A program's own decorators are inside that view.
+
+    `call` has the variables of `ContextDecorator`'s wrapper. Its caller would not tell: tracing libraries put themselves there.
+    """
+    request = next(iter(call.get("args", ())), None)
+    if not isinstance(request, HttpRequest) or request.resolver_match is None or "func" not in call:
+        return False
+    view = request.resolver_match.func
+    return inspect.unwrap(call["func"], stop=lambda wrapper: wrapper is view) is view
 
 
 def _run_callbacks(connection: Any) -> None:
