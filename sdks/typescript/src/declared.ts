@@ -45,13 +45,16 @@ export type Declared = readonly Definition[];
 const UNTYPED: Definition = { type: "untyped" };
 /** Code of the user's sees the value first. The types beside this one are those of its result. */
 const FUNCTION: Definition = { type: "function" };
+/** A later step of a pipe may take the value, or a part of it, as something other than a double. */
+const PIPED: Definition = { type: "piped" };
 
 const OBJECTS = new Set(["object", "loose_object", "strict_object", "object_with_rest"]);
 const TUPLES = new Set(["tuple", "loose_tuple", "strict_tuple", "tuple_with_rest"]);
 const LITERALS = new Set(["literal", "enum", "nativeenum", "picklist"]);
 const UNIONS = new Set(["union", "discriminatedunion", "variant", "intersect"]);
-const OTHERS = ["array", "record", "string", "template_literal", "boolean", "null", "undefined", "void", "never"];
-const TYPED = new Set([...OBJECTS, ...TUPLES, ...LITERALS, ...OTHERS]);
+const STRINGS = new Set(["string", "template_literal"]);
+const OTHERS = ["array", "record", "boolean", "null", "undefined", "void", "never"];
+const TYPED = new Set([...OBJECTS, ...TUPLES, ...LITERALS, ...STRINGS, ...OTHERS]);
 
 const known = new WeakMap<object, Declared>();
 
@@ -70,14 +73,17 @@ export function declaredAt(types: Declared, holder: Record<string, unknown>, key
   return [...new Set(branches.flatMap((type) => partOf(type, holder, key)))];
 }
 
-/** Where the types disagree, the number is as without a schema. */
+/** An integer is rounded only for what is certainly a double. */
 export function formOf(types: Declared): Form {
   const forms = new Set(types.flatMap(formsOf));
-  const isConverted = types.includes(FUNCTION);
-  if (forms.size === 0 || forms.has("untyped")) return "untyped";
-  if (!forms.has("bigint")) return forms.has("double") || isConverted ? "double" : "integer";
-  if (forms.size > 1) return "untyped";
-  return isConverted ? "bigintIfLarge" : "bigint";
+  const [isConverted, isPiped] = [types.includes(FUNCTION), types.includes(PIPED)];
+  if (forms.size === 0) return "untyped";
+  if (forms.has("bigint")) return forms.size > 1 ? "untyped" : isConverted ? "bigintIfLarge" : "bigint";
+  if (forms.has("untyped")) return isPiped ? "unrounded" : "untyped";
+  if (forms.size > 1) return "unrounded";
+  if (forms.has("integer")) return isConverted ? "unrounded" : "integer";
+  // What may be a string or a number is often an id, or any JSON.
+  return forms.has("double") && !isPiped && !types.some((type) => STRINGS.has(nameOf(type))) ? "double" : "unrounded";
 }
 
 function formsOf(type: Definition): Form[] {
@@ -86,13 +92,17 @@ function formsOf(type: Definition): Form[] {
   if (name === "bigint") return ["bigint"];
   if (name === "number" || name === "date") return [isInteger(type) ? "integer" : "double"];
   if (!LITERALS.has(name)) return [];
-  return valuesOf(type).flatMap((value) => (typeof value === "bigint" ? "bigint" : typeof value === "number" ? "double" : []));
+  return valuesOf(type).flatMap((value) => (typeof value === "bigint" ? "bigint" : typeof value === "number" ? "unrounded" : []));
+}
+
+function isIntegerStep(step: Definition): boolean {
+  return step.type === "integer" || step.type === "safe_integer";
 }
 
 function isInteger(type: Definition): boolean {
   for (const step of stepsOf(type)) {
     if (step.kind === "transformation") break;
-    if (step.type === "integer" || step.type === "safe_integer") return true;
+    if (isIntegerStep(step)) return true;
   }
   return [type.format, ...(type.checks ?? []).map((check) => check.kind ?? check._zod?.def.format)].some((format) =>
     format?.includes("int"),
@@ -112,8 +122,11 @@ function typesOf(schema: object | null | undefined): Declared {
 
 function unwrapped(type: Definition): Declared {
   const name = nameOf(type);
+  if (type.pipe && !(name === "number" && isInteger(type))) {
+    const steps = stepsOf(type);
+    return [...piped(steps.filter(({ kind }) => kind === "schema")), ...(steps.some(isIntegerStep) ? [PIPED] : [])];
+  }
   if (name === "number" || name === "bigint" || name === "date") return [type];
-  if (type.pipe) return piped(stepsOf(type).filter(({ kind }) => kind === "schema"));
   if (name === "pipe" || name === "pipeline") return piped([type.in, type.out]);
   if (type.effect?.type === "preprocess") return piped([UNTYPED, type.schema]);
   if (UNIONS.has(name)) return (type.options as object[]).flatMap(typesOf);
@@ -130,11 +143,14 @@ function unwrapped(type: Definition): Declared {
 function piped(schemas: (object | undefined)[]): Declared {
   const steps = schemas.map(typesOf);
   const first = steps.findIndex((types) => types.some((type) => type !== UNTYPED));
-  return first < 0 ? [UNTYPED] : [...(first > 0 ? [FUNCTION] : []), ...steps[first]!];
+  if (first < 0) return [UNTYPED];
+  const later = schemas.slice(first + 1).filter((schema) => schema && nameOf(definitionOf(schema)) !== "transform");
+  const isPiped = later.some((schema) => formOf(typesOf(schema)) !== "double");
+  return [...(first > 0 ? [FUNCTION] : []), ...steps[first]!, ...(isPiped ? [PIPED] : [])];
 }
 
 function partOf(type: Definition, holder: object, key: string): Declared {
-  if (type === UNTYPED || type === FUNCTION) return [type];
+  if (type === UNTYPED || type === FUNCTION || type === PIPED) return [type];
   const name = nameOf(type);
   const others = type.unknownKeys === "passthrough" || name.startsWith("loose_") ? UNTYPED : (type.catchall ?? type.rest);
   if (Array.isArray(holder)) {
@@ -151,8 +167,10 @@ function partOf(type: Definition, holder: object, key: string): Declared {
 function mayBeBranch(type: Definition, holder: Record<string, unknown>): boolean {
   if (!OBJECTS.has(nameOf(type))) return true;
   return Object.entries(fieldsOf(type)).every(([key, schema]) => {
-    const field = definitionOf(schema);
-    return typeof holder[key] !== "string" || !LITERALS.has(nameOf(field)) || valuesOf(field).includes(holder[key]);
+    const [field, given] = [definitionOf(schema), holder[key] as string | number | bigint | boolean | object | undefined];
+    if (given === undefined || typeof given === "object" || !LITERALS.has(nameOf(field))) return true;
+    // As text, since a number may or may not have become a bigint yet.
+    return valuesOf(field).map(String).includes(String(given));
   });
 }
 

@@ -9,11 +9,9 @@ import { exactInteger, keepsDigits, parseWith, type Places } from "./json.js";
  * - `double`: the nearest number.
  * - `integer` and `bigint`: the exact value. What would only pass for one by being rounded is NaN, which the schema rejects.
  * - `bigintIfLarge`: for a function that makes a bigint, and may expect a number. It gets a bigint only beyond 2^53.
- * - `fraction`: not the value, but one that shows whether the type takes fractions.
+ * - `unrounded`: for a number that may be an id. An integer that a double would write with other digits fails the body.
  */
-export type Form = "untyped" | "double" | "integer" | "bigint" | "bigintIfLarge" | "fraction";
-
-const FRACTION = 2 ** 51 + 0.5;
+export type Form = "untyped" | "double" | "integer" | "bigint" | "bigintIfLarge" | "unrounded";
 
 /** A parsed body, and what has become of its numbers. */
 export interface Reading {
@@ -50,10 +48,14 @@ export function roundedIn(result: unknown, { rounded }: Reading): string | undef
 }
 
 function inForm(form: Form, number: number, token: string): number | bigint {
-  if (form === "fraction") return FRACTION;
   if (form === "untyped" || form === "double") return number;
   if (form === "bigintIfLarge") return isLarge(number) ? (integerIn(token) ?? number) : number;
   const exact = integerIn(token);
+  if (form === "unrounded") {
+    if (exact === undefined || exact === integerIn(String(number))) return number;
+    // A schema with a fallback would hide a NaN.
+    throw new Error(`${token} would be rounded; declare its field as a bigint, or as a plain number`);
+  }
   if (exact === undefined) return Number.isInteger(number) ? NaN : number;
   if (form === "bigint") return exact;
   // 2 ** 60 is 1152921504606846976, and is written as 1152921504606847000. It stands for both.

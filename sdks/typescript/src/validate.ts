@@ -1,10 +1,12 @@
 // Checks a body with a Standard Schema. A result that the schema has accepted is never replaced by that of another run.
 
+import { promiseHooks } from "node:v8";
+
 import type { StandardSchema } from "./body.js";
 import { declaredAt, declaredBy, formOf } from "./declared.js";
 import { textOf } from "./errors.js";
 import { keepsDigits, type Places } from "./json.js";
-import { readNumbers, roundedIn, type Form, type Reading } from "./numbers.js";
+import { readNumbers, roundedIn, type Reading } from "./numbers.js";
 
 /** A schema has thrown its cause instead of judging the body, as when a refinement cannot reach a database. */
 export class SchemaFailure extends Error {}
@@ -27,22 +29,16 @@ export function checkJson<T>(schema: StandardSchema<T>, text: string): T | Promi
   );
 }
 
-/** A schema that cannot be read shows a type only by rejecting a number. There it gets a bigint for a number, or the reverse. */
+/** A schema that cannot be read shows a type only by rejecting a number. There it gets a bigint, and never a rounded value. */
 async function checkAgain<T>(schema: StandardSchema<T>, text: string, issues: readonly Issue[]): Promise<T> {
   const rejected = new Set(issues.map((issue) => pathOf(issue).reduce((path, key) => PATHS.inside(path, {}, key), PATHS.top)));
-  const tried = new Set<Form>();
-  const readWith = (forBigint: Form) =>
-    readNumbers(text, PATHS, (path, token) => {
-      if (!rejected.has(path)) return "untyped";
-      const form = keepsDigits(token) ? "bigint" : forBigint;
-      tried.add(form);
-      return form;
-    });
-  const reading = readWith("double");
-  // A type that rejects fractions is an integer type, and must not get a rounded value.
-  if (tried.size === 0 || (tried.has("double") && (await attempt(schema, readWith("fraction").value)).issues)) {
-    return valid<T>({ issues });
-  }
+  let hasChanged = false;
+  const reading = readNumbers(text, PATHS, (path, token) => {
+    if (!rejected.has(path) || !keepsDigits(token)) return "untyped";
+    hasChanged = true;
+    return "bigint";
+  });
+  if (!hasChanged) return valid<T>({ issues });
   const outcome = await attempt(schema, reading.value);
   return outcome.issues ? valid<T>({ issues }) : valid(outcome, reading);
 }
@@ -71,7 +67,21 @@ interface Zod<T> {
 function validate<T>(schema: StandardSchema<T>, value: unknown): Validated<T> | Promise<Validated<T>> {
   const standard = schema["~standard"];
   if ((standard as { vendor?: unknown }).vendor !== "zod" || !("safeParseAsync" in schema)) return standard.validate(value);
+  // An async run of Zod 3 tries every branch of a union, even after one has matched. So it must be the second choice there.
+  if (!("_zod" in schema)) return handlingPromises(() => standard.validate(value));
   return (schema as Zod<T>).safeParseAsync(value).then(({ data, error }) => (error ? { issues: error.issues } : { value: data }));
+}
+
+/** Marks the promises that `run` makes as handled. Whoever awaits one still gets its rejection. */
+function handlingPromises<T>(run: () => T): T {
+  const made: Promise<unknown>[] = [];
+  const stop = promiseHooks.onInit((promise) => void made.push(promise)) as () => void;
+  try {
+    return run();
+  } finally {
+    stop();
+    for (const promise of made) promise.catch(() => undefined);
+  }
 }
 
 function valid<T>(outcome: Validated<T>, reading?: Reading): T {

@@ -179,7 +179,8 @@ it("the declared type decides, whatever the digits", async () => {
     assert.deepEqual(await read("5"), all(5, 5, 5n, 5), library);
     assert.deepEqual(await read("19.99"), all(19.99, "DECODE", "DECODE", 19.99), library);
     for (const exact of [9007199254740993n, 1767203233123456789n]) {
-      assert.deepEqual(await read(String(exact)), all(Number(exact), "DECODE", exact, exact), library);
+      const double = library === "another" ? "DECODE" : Number(exact);
+      assert.deepEqual(await read(String(exact)), all(double, "DECODE", exact, exact), library);
     }
     // A number is written with these digits again. Only Zod 4 ends its integers at 2^53.
     for (const exact of [9007199254740994n, 10n ** 18n, 1767203233123000000n]) {
@@ -236,6 +237,57 @@ it("a number has the type of its own branch, and its schema runs once", async ()
   });
 });
 
+it("an integer is rounded only for what is certainly a double", async () => {
+  const id = z.union([z.string(), z.number()]);
+  const unsure: Decode<unknown>[] = [
+    z.json(),
+    id.transform(String),
+    id.catch(0),
+    z.number().pipe(z.coerce.string()),
+    z3.number().pipe(z3.number().int()),
+    z3.number().and(z3.number().int()),
+    z3.preprocess(Number, z3.number().int()),
+    v.pipe(v.union([v.string(), v.number()]), v.transform(Number), v.integer()),
+    v.pipe(v.unknown(), v.transform(Number), v.integer()),
+    v.pipe(v.number(), v.transform(Math.abs), v.integer()),
+    foreign(z3.union([z3.string(), z3.number()])),
+  ];
+  for (const [index, schema] of unsure.entries()) {
+    // The second is a double, but one that is written with other digits.
+    for (const digits of ["9007199254740993", "1152921504606846976"]) {
+      assert.equal(await decoded(digits, schema), "DECODE", `row ${index}`);
+    }
+    assert.equal(String(await decoded("1767203233123000000", schema)), "1767203233123000000", `row ${index}`);
+  }
+  const twice = z3.object({ id: z3.number() }).pipe(z3.object({ id: z3.number().int() }));
+  assert.equal(await decoded('{"id": 9007199254740993}', twice), "DECODE");
+  assert.deepEqual(await decoded('{"id": 7, "unread": 9007199254740993}', twice), { id: 7 });
+  assert.equal(await decoded('{"a": [9007199254740993]}', z.json()), "DECODE");
+  assert.equal(await decoded("16.7983193277310924", z.json()), Number("16.7983193277310924"));
+  for (const double of [z.number().pipe(z.number().positive()), z.union([z.number(), z.null(), z.literal("all")])]) {
+    assert.equal(await decoded("9007199254740993", double), 2 ** 53);
+  }
+});
+
+it("a number or a boolean tells the branches of a union apart", async () => {
+  for (const [old, now] of [
+    [1, 2],
+    [true, false],
+  ] as const) {
+    const Event = z.discriminatedUnion("v", [
+      z.object({ v: z.literal(old), id: z.int() }),
+      z.object({ v: z.literal(now), id: z.bigint() }),
+    ]);
+    const json = `[{"v": ${old}, "id": 5}, {"v": ${now}, "id": 5}, {"id": 5, "v": ${now}}]`;
+    assert.deepEqual(await decoded(json, z.array(Event.transform(({ id }) => id))), [5, 5n, 5n]);
+  }
+});
+
+it("a union runs no branch after the one that matches", async () => {
+  assert.equal(await decoded('""', z3.literal("").or(z3.string().transform((url) => new URL(url).host))), "");
+  assert.equal(await decoded('""', z.literal("").or(z.string().transform((url) => new URL(url).host))), "");
+});
+
 it("a toJSON of BigInt applies only to the program's own bigints", async (t) => {
   const toJSON = function (this: bigint) {
     return this.toString();
@@ -268,7 +320,9 @@ it("a refinement that throws is an ordinary failure", async () => {
     throw down();
   };
   for (const refinement of [throwing, () => Promise.reject(down())]) {
-    const { verdict, code } = await runHandler(echo, 7, { decode: z.number().refine(refinement) });
-    assert.deepEqual([verdict, code], ["retry", "ECONNREFUSED"]);
+    for (const decode of [z.number().refine(refinement), z3.number().refine(refinement), z3.number().transform(refinement)]) {
+      const { verdict, code } = await runHandler(echo, 7, { decode: decode as Decode<unknown> });
+      assert.deepEqual([verdict, code], ["retry", "ECONNREFUSED"]);
+    }
   }
 });
