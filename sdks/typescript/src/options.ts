@@ -92,9 +92,10 @@ export function checkContentType(options: { contentType?: string | undefined }, 
   }
 }
 
-/** The options among these that name an isolation level, in any spelling. */
-export function isolationIn(options: object | undefined): Values {
-  return Object.fromEntries(Object.entries(options ?? {}).filter(([name]) => /^isolation(level)?$/.test(lettersOf(name))));
+/** The options among these that name an isolation level or an access mode, in any spelling. */
+export function modesIn(options: object | undefined): Values {
+  const isMode = (name: string) => /^(isolation(level)?|readonly|accessmode)$/.test(lettersOf(name));
+  return Object.fromEntries(Object.entries(options ?? {}).filter(([name]) => isMode(name)));
 }
 
 /** Refuses options that ask for another transaction than their handlers get: that of `inbox`, or none. */
@@ -104,12 +105,12 @@ export function checkTransaction(what: string, given: object | undefined, inbox?
     if (!isTransaction(transaction)) return;
     throw refusal(what, "transaction", "use workInTransaction, stepInTransaction or undoInTransaction, or set it on a decorator");
   }
-  for (const [name, level] of Object.entries(isolationIn(given))) {
-    if (typeof level !== "string" || !isStronger(isolationOf(lettersOf(level)), inbox.isolation ?? "read committed")) continue;
-    throw refusal(what, name, "set it with new PostgresInbox(pool, { isolation })");
-  }
-  for (const [name, value] of Object.entries(given ?? {}) as [string, unknown][]) {
+  for (const [name, value] of Object.entries(modesIn(given))) {
     const asked = lettersOf(name);
+    const level = asked.startsWith("isolation") && typeof value === "string" ? isolationOf(lettersOf(value)) : undefined;
+    if (isStronger(level, inbox.isolation ?? "read committed")) {
+      throw refusal(what, name, "set it with new PostgresInbox(pool, { isolation })");
+    }
     const isReadOnly = asked === "readonly" ? value === true : asked === "accessmode" && /only/i.test(String(value));
     if (isReadOnly) throw refusal(what, name, "begin a read-only transaction in withOrm, or in the handler");
   }

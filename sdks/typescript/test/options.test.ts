@@ -91,6 +91,11 @@ test("an option that asks for another transaction is refused, and one that chang
   await sender.send(1);
   await sender.workInTransaction(strict, handler, { signal });
   await refuses(() => sender.workInTransaction(inbox, handler, { signal }), /of a client, but got isolationLevel/);
+  for (const odd of [{ readOnly: true }, { accessMode: "read only" }]) {
+    const reader = server.client({ ...options, ...odd }).queue("shared");
+    await reader.work(handler, { signal });
+    await refuses(() => reader.workInTransaction(inbox, handler, { signal }), /of a client, but got (readOnly|accessMode)/);
+  }
 });
 
 test("another spelling is refused, unless its value applies anyway", async () => {

@@ -1,6 +1,7 @@
 // Knex takes any connection that it is handed, so its own database and settings count for nothing unless the inbox looks them up.
 
 import { textOf } from "../errors.js";
+import { warnOnConsole } from "../options.js";
 import { within } from "../time.js";
 import { TaskError } from "../worker/task.js";
 import { isolationOf, type Isolation } from "./isolation.js";
@@ -8,16 +9,18 @@ import type { PostgresConnection } from "./postgres.js";
 
 /** How long it may take to open a connection of Knex's and to read its settings. */
 const LOOKUP_MS = 15_000;
+/** How many objects of a wrapper are searched for Knex's transaction, since one of them may lead to the whole application. */
+const SEARCHED_MAX = 1_000;
 
 /** The start of the server tells databases with one name apart. Numbers are text, so that type parsers do not matter. */
 const IDENTITY = `SELECT current_database()::text AS database, session_user::text AS login,
   extract(epoch FROM pg_postmaster_start_time())::text AS started`;
-/** Only what was set for Knex. Its defaults must not replace what was set for the inbox's pool. */
-const SETTINGS = `SELECT name, current_setting(name) AS value FROM pg_settings
-  WHERE name IN ('default_transaction_isolation', 'default_transaction_read_only', 'search_path', 'statement_timeout',
-    'lock_timeout', 'TimeZone')
-  AND (source IN ('client', 'session') OR source IN ('user', 'database user') AND session_user <> ?)
-  UNION ALL SELECT 'role', current_setting('role') WHERE current_setting('role') <> 'none' ORDER BY name`;
+/** No role: it would come without the application's own settings that its row-level security reads. */
+const COPIED = `pg_settings WHERE name IN
+  ('default_transaction_isolation', 'default_transaction_read_only', 'statement_timeout', 'lock_timeout', 'search_path')`;
+const SETTINGS = `SELECT name, current_setting(name) AS value, source FROM ${COPIED} ORDER BY name`;
+/** Hides what a request has SET on a used connection, until the end of the query that this begins. */
+const AS_OPENED = `SELECT set_config(name, NULL, true) FROM ${COPIED};`;
 
 /** What a Knex transaction begun within another one has. */
 interface Nested {
@@ -33,12 +36,14 @@ interface KnexClient {
   logger?: object;
   pool?: unknown;
   transaction(work: (tx: KnexTransaction) => unknown, ...rest: unknown[]): Nested;
-  raw(sql: string, values?: unknown[]): PromiseLike<{ rows: unknown[] }>;
+  raw<Result = { rows: unknown[] }>(sql: string): PromiseLike<Result>;
+  acquireConnection(): Promise<unknown>;
   destroy(): Promise<unknown>;
 }
 
 export interface KnexTransaction {
   client: KnexClient;
+  isTransaction?: boolean;
 }
 
 /** What an ORM's own connections would give a transaction. */
@@ -55,8 +60,42 @@ interface Identity {
   started: string;
 }
 
+interface Settings {
+  rows: { name: string; value: string; source: string }[];
+}
+
 export function isKnex(tx: unknown): tx is KnexTransaction {
   return typeof tx === "function" && typeof (tx as Partial<KnexTransaction>).client?.transaction === "function";
+}
+
+/** Knex marks a connection anew for each transaction that it begins there. */
+export function knexMarkOn(connection: PostgresConnection): unknown {
+  return (connection as { __knexTxId?: unknown }).__knexTxId;
+}
+
+/** The transaction that Knex has begun on `connection`: `given`, or a field within it. The connection has no link to it. */
+export async function knexIn(given: unknown, connection: PostgresConnection): Promise<KnexTransaction | undefined> {
+  const parts = new Set([given]);
+  for (const part of parts) {
+    if (isKnex(part)) {
+      if (part.isTransaction && (await part.client.acquireConnection()) === connection) return part;
+    } else if (parts.size < SEARCHED_MAX && hasFields(part)) {
+      for (const key of Reflect.ownKeys(part)) {
+        const value: unknown = Reflect.getOwnPropertyDescriptor(part, key)?.value;
+        if (typeof value === "object" || typeof value === "function") parts.add(value);
+      }
+    }
+  }
+  // A refusal would also stop the programs whose Knex has no settings of its own.
+  warnOnConsole(
+    "withOrm hides Knex's transaction, so Knex's database is not checked, and handlers have the isolation level, timeouts and " +
+      "search path of the inbox's pool; pass the transaction to run, or an object with it in a public field",
+  );
+  return undefined;
+}
+
+function hasFields(value: unknown): value is object {
+  return typeof value === "function" || (typeof value === "object" && value !== null && !ArrayBuffer.isView(value));
 }
 
 /** The Knex instances that one inbox has met. */
@@ -67,8 +106,8 @@ export class KnexSettings {
   constructor(private readonly pool: object) {}
 
   /** Looks them up once for each Knex, and refuses one of another database. `connection` is the inbox's. */
-  async of(tx: unknown, connection: PostgresConnection): Promise<OwnSettings> {
-    if (!isKnex(tx) || tx.client.config.connectionPool === this.pool) return {};
+  async of(tx: KnexTransaction | undefined, connection: PostgresConnection): Promise<OwnSettings> {
+    if (!tx || tx.client.config.connectionPool === this.pool) return {};
     const key = tx.client.logger ?? tx.client.config;
     let known = this.#known.get(key);
     if (!known) {
@@ -84,7 +123,7 @@ export class KnexSettings {
 }
 
 async function lookUp(client: KnexClient, connection: PostgresConnection): Promise<OwnSettings> {
-  // A transaction has no link to its pool. This one is made in the same way, and no request of the application has used it.
+  // A transaction has no link to its pool. This one is made in the same way, and is unused unless it is a `connectionPool`.
   const own = new (client.constructor as new (config: object) => KnexClient)({
     ...client.config,
     postProcessResponse: undefined,
@@ -96,8 +135,13 @@ async function lookUp(client: KnexClient, connection: PostgresConnection): Promi
   try {
     const [ours, theirs] = [await connection.query(IDENTITY), await own.raw(IDENTITY)].map(({ rows }) => rows[0] as Identity);
     requireSame(ours!, theirs!);
-    const rows = (await own.raw(SETTINGS, [ours!.login])).rows as { name: string; value: string }[];
-    return settingsOf(Object.fromEntries(rows.map(({ name, value }) => [name, value])));
+    const { rows } = client.config.connectionPool
+      ? (await own.raw<[unknown, Settings]>(AS_OPENED + SETTINGS))[1]
+      : await own.raw<Settings>(SETTINGS);
+    // Only what was set for Knex. Its defaults must not replace what was set for the inbox's pool.
+    const sources = ["client", "session", ...(ours!.login === theirs!.login ? [] : ["user", "database user"])];
+    const set = rows.filter(({ source }) => sources.includes(source));
+    return settingsOf(Object.fromEntries(set.map(({ name, value }) => [name, value])));
   } finally {
     await own.destroy();
   }

@@ -8,7 +8,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { TaskError } from "../worker/task.js";
 import { checkingNested, setReadOnly } from "./adapters.js";
 import { isStronger, type Isolation } from "./isolation.js";
-import { KnexSettings } from "./knex.js";
+import { knexIn, knexMarkOn, KnexSettings } from "./knex.js";
 import { followsFailure, wentOnError, type Loan } from "./nested.js";
 import type { OrmTransaction, PostgresConnection, PostgresPool } from "./postgres.js";
 
@@ -64,6 +64,7 @@ export function ormSession<Tx>(
     if (setup.settings !== undefined) await connection.query(APPLY_SETTINGS, [setup.settings]);
     const offer = { pool, connection: connection as PostgresConnection | undefined };
     let ended: { result: T } | { error: unknown } | undefined;
+    const earlierMark = knexMarkOn(connection);
     loan.isBeginning = true;
     const run = async (tx: Tx) => {
       offer.connection = undefined;
@@ -74,11 +75,13 @@ export function ormSession<Tx>(
             "expected an ORM that begins its transaction on the inbox's connection, but it did not; give both one pool";
           throw TaskError.retry("ROLLED_BACK", text);
         }
-        const own = await knex.of(tx, connection);
+        const knexTx = knexMarkOn(connection) === earlierMark ? undefined : await knexIn(tx, connection);
+        const own = await knex.of(knexTx, connection);
         const asked = loan.wanted ?? own.isolation;
         const wanted = { isolation: isStronger(asked, least) ? asked : least, settings: own.settings };
         if (wanted.isolation !== setup.isolation || wanted.settings !== setup.settings) throw new OtherSetup(wanted);
         if (own.isReadOnly) await setReadOnly(connection);
+        if (knexTx && knexTx !== tx) checkingNested(knexTx, connection, loan.isolation);
         ended = { result: await handle(checkingNested(tx, connection, loan.isolation)) };
       } catch (error) {
         ended = { error };

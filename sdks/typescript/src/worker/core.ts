@@ -3,7 +3,7 @@ import { Worker } from "node:worker_threads";
 import { KEEPER_SOURCE } from "../../target/generated/keeper-source.js";
 import { textOf } from "../errors.js";
 import { aroundSend, type Hook, type Operation } from "../hook.js";
-import { CALL, checkOptions, checkTransaction, CLIENT, isolationIn, once } from "../options.js";
+import { CALL, checkOptions, checkTransaction, CLIENT, modesIn, once } from "../options.js";
 import { Rpc } from "../rpc/rpc.js";
 import type { Isolation } from "../saga/isolation.js";
 import { isInTransaction } from "../saga/scope.js";
@@ -29,8 +29,8 @@ export class Core {
   readonly warnOnce = once((text) => this.warn(text));
   readonly #logger: Logger;
   readonly #tokenFunction: ClientOptions["tokenFunction"];
-  /** A level in the client's options matters only once it has a handler in a transaction. */
-  readonly #isolation: object;
+  /** A level or an access mode in the client's options matters only once it has a handler in a transaction. */
+  readonly #modes: object;
   /** The client's settings, by the names of their options. */
   readonly #applied: Record<string, unknown>;
   #thread: Thread | undefined;
@@ -40,7 +40,7 @@ export class Core {
     const { namespace, timeoutMs, followHints, files } = settings;
     const paths = { tokenFile: files.token, caFile: files.ca, certFile: files.cert, keyFile: files.key };
     this.#applied = { namespace, timeoutMs, followHints, ...paths };
-    this.#isolation = isolationIn(options);
+    this.#modes = modesIn(options);
     this.rpc = new Rpc(settings, { onWarning: this.warnOnce, tokenSource: tokenFunction, codec });
     this.sharing = new Sharing(this.rpc);
     this.#tokenFunction = tokenFunction;
@@ -74,7 +74,7 @@ export class Core {
   /** Refuses options of `what` or of the client that ask for another transaction than a handler gets: that of `inbox`, or none. */
   checkTransaction(what: string, options: object | undefined, inbox?: { isolation: Isolation | undefined }): void {
     checkTransaction(what, options, inbox);
-    checkTransaction("a client", this.#isolation, inbox);
+    checkTransaction("a client", this.#modes, inbox);
   }
 
   warn(text: string): void {

@@ -418,19 +418,64 @@ it("a handler has the settings of Knex's connections, and else those of the inbo
   let connections = 0;
   const afterCreate = (db: pg.Client, done: () => void) => (
     connections++,
-    db.query("SET timezone = 'Asia/Tokyo'; SET ROLE clerk", done)
+    db.query("SET statement_timeout = '30s'; SET ROLE clerk", done)
   );
   const options = "-c default_transaction_isolation=serializable -c default_transaction_read_only=on";
-  const connection = { connectionString: url, statement_timeout: 30_000, options };
+  const connection = { connectionString: url, options };
   const orm = knexWith(t, { connection, pool: { afterCreate } }, undefined, own);
-  const names = ["transaction_isolation", "transaction_read_only", "statement_timeout", "lock_timeout", "timezone", "role"];
+  const names = ["transaction_isolation", "transaction_read_only", "statement_timeout", "lock_timeout", "role"];
   const sql = `SELECT ARRAY[${names.map((name) => `current_setting('${name}')`).join()}] AS all`;
   for (const queue of ["knex.first", "knex.again"]) {
     const result = await handled(orm, queue, async (_, __, tx) => (await tx.raw(sql)).rows[0].all);
-    assert.deepEqual(result, { state: "acked", output: ["serializable", "on", "30s", "40s", "Asia/Tokyo", "clerk"] });
+    assert.deepEqual(result, { state: "acked", output: ["serializable", "on", "30s", "40s", "none"] });
   }
   assert.equal(connections, 1);
   assert.deepEqual((await own.query(sql)).rows[0].all.slice(0, 3), ["read committed", "off", "50s"]);
+});
+
+const PATH_AND_LEVEL = "SELECT ARRAY[current_schema()::text, current_setting('transaction_isolation')] AS all";
+const SERIALIZABLE = "-c default_transaction_isolation=serializable";
+
+it("a handler has what Knex's connectionPool opens with, and not what a request has set there", async (t) => {
+  await pool.query("CREATE SCHEMA opened; CREATE SCHEMA request");
+  const web = new pg.Pool({ connectionString: url, max: 1, options: `${SERIALIZABLE} -c search_path=opened` });
+  const orm = knexWith(t, { connectionPool: web } as Knex.Config);
+  t.after(() => web.end());
+  await web.query("SET search_path TO request");
+  const result = await handled(orm, "knex.shared", async (_, __, tx) => (await tx.raw(PATH_AND_LEVEL)).rows[0].all);
+  assert.deepEqual(result, { state: "acked", output: ["opened", "serializable"] });
+  assert.deepEqual((await web.query(PATH_AND_LEVEL)).rows[0].all, ["request", "serializable"]);
+});
+
+it("a wrapped transaction has Knex's settings, and a hidden one runs with a warning", async (t) => {
+  await pool.query("CREATE SCHEMA wrapped");
+  const knex = createKnex({ client: "pg", connection: { connectionString: url, options: SERIALIZABLE }, searchPath: "wrapped" });
+  const [orm, warn] = [withKnex(), t.mock.method(console, "warn", () => undefined)];
+  t.after(() => Promise.all([orm.close(), knex.destroy()]));
+  const seenWith = async <Unit>(queue: string, wrap: (tx: Knex.Transaction) => Unit, open: (unit: Unit) => Knex.Transaction) => {
+    const inbox = new PostgresInbox(pool).withOrm<Unit>((run, connection) =>
+      knex.transaction((tx) => run(wrap(tx)), { connection }),
+    );
+    const wrapping = { ...orm, inbox } as unknown as typeof orm;
+    const result = await handled(
+      wrapping,
+      queue,
+      async (_, __, unit) => (await open(unit as Unit).raw(PATH_AND_LEVEL)).rows[0].all,
+    );
+    return [result?.state === "acked" && result.output, warn.mock.callCount()];
+  };
+  const wrapped = await seenWith(
+    "knex.wrapped",
+    (tx) => ({ knex, orders: { tx } }),
+    ({ orders }) => orders.tx,
+  );
+  assert.deepEqual(wrapped, [["wrapped", "serializable"], 0]);
+  const hidden = await seenWith(
+    "knex.hidden",
+    (tx) => () => tx,
+    (get) => get(),
+  );
+  assert.deepEqual(hidden, [["public", "read committed"], 1]);
 });
 
 it("a nested transaction of Knex or Drizzle that is read-only cannot write, and the handler then can", async (t) => {
