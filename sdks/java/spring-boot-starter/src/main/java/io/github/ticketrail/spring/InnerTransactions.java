@@ -24,7 +24,8 @@ final class InnerTransactions {
     static void check(@Nullable Object holder, PlatformTransactionManager manager) throws SQLException {
         boolean isInDatabase = false;
         boolean isInOtherStore = false;
-        for (Object resource : TransactionWatch.writingInside(holder)) {
+        TransactionWatch.Inside inside = TransactionWatch.inside(holder);
+        for (Object resource : inside.writing()) {
             if (resource instanceof ConnectionHolder other) {
                 // A JdbcTemplate also binds a connection that is in no transaction.
                 isInDatabase |= other.getConnectionHandle() != null && !other.getConnection().getAutoCommit();
@@ -34,12 +35,12 @@ final class InnerTransactions {
         }
         boolean canFollow = TransactionSynchronizationManager.isSynchronizationActive()
                 && !TransactionSynchronizationManager.isCurrentTransactionReadOnly();
-        if (isInDatabase && !(canFollow && (!JoinWatch.watches(manager) || mayHaveCommitted()))) {
+        if (isInDatabase && !(canFollow && (inside.isInUnseenJoin() || mayHaveCommitted()))) {
             throw new IllegalTransactionStateException("expected a transaction of the outbox's database, but the innermost one is of "
                     + "another; call the outbox after the inner transaction has ended, or in a @Transactional method that joins the "
                     + "outer one");
         }
-        if (canFollow && (isInDatabase || (isInOtherStore && !TransactionWatch.isJoinedAgain(holder)))) {
+        if (canFollow && (isInDatabase || (isInOtherStore && !inside.isJoinedAgain()))) {
             TransactionSynchronizationManager.registerSynchronization(new RollbackUnlessCommitted(manager));
         }
     }

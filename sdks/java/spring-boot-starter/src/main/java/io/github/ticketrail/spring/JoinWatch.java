@@ -1,17 +1,18 @@
 package io.github.ticketrail.spring;
 
-import java.util.ArrayList;
+import java.lang.reflect.Method;
+import java.util.Map;
 import java.util.Objects;
-import org.jspecify.annotations.Nullable;
+import java.util.concurrent.ConcurrentHashMap;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.beans.factory.config.SmartInstantiationAwareBeanPostProcessor;
+import org.springframework.beans.factory.support.RootBeanDefinition;
 import org.springframework.core.NativeDetector;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
-import org.springframework.jdbc.datasource.JdbcTransactionObjectSupport;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
-import org.springframework.transaction.TransactionExecution;
-import org.springframework.transaction.TransactionExecutionListener;
 import org.springframework.transaction.support.AbstractPlatformTransactionManager;
 import org.springframework.transaction.support.DefaultTransactionStatus;
 import org.springframework.util.ReflectionUtils;
@@ -19,16 +20,54 @@ import org.springframework.util.ReflectionUtils;
 /**
  * Sees the calls that join a transaction, such as those of a {@code TransactionTemplate}. Spring shows them only to a subclass of the
  * manager: listeners hear nothing, {@code getTransaction} is final, and {@code validateExistingTransaction} holds for all threads. A
- * proxy of the interfaces could not be injected by the manager's class.
+ * proxy of the interfaces could not be injected by the manager's class. So a copy replaces the manager, but only one that Spring Boot
+ * has just made: whoever kept a reference to the original would configure, or verify, the wrong object.
  */
-final class JoinWatch {
-    private JoinWatch() {}
+final class JoinWatch implements SmartInstantiationAwareBeanPostProcessor {
+    private final ConfigurableListableBeanFactory beans;
+    /** The managers that Spring Boot has made and that no other bean has been given yet, by name. */
+    private final Map<String, Object> unshared = new ConcurrentHashMap<>();
 
-    /**
-     * Returns a manager of such a subclass with the same settings, if this is one of Spring's own for JDBC or JPA. It initializes the
-     * original, which the application may have kept: the container goes on with the copy.
-     */
-    static PlatformTransactionManager watching(PlatformTransactionManager manager) {
+    JoinWatch(ConfigurableListableBeanFactory beans) {
+        this.beans = beans;
+    }
+
+    @Override
+    public boolean postProcessAfterInstantiation(Object bean, String name) {
+        if (bean instanceof PlatformTransactionManager && isDeclaredByBoot(name)) {
+            unshared.put(name, bean);
+        }
+        return true;
+    }
+
+    private boolean isDeclaredByBoot(String name) {
+        Method factory = beans.containsBeanDefinition(name) && beans.getMergedBeanDefinition(name) instanceof RootBeanDefinition root
+                ? root.getResolvedFactoryMethod() : null;
+        return factory != null && factory.getDeclaringClass().getName().startsWith("org.springframework.boot.");
+    }
+
+    /** A bean in a circular reference gets the original. */
+    @Override
+    public Object getEarlyBeanReference(Object bean, String name) {
+        unshared.remove(name);
+        return bean;
+    }
+
+    /** This comes before the proxies and the spies that wrap a bean. One that has come even earlier stays. */
+    @Override
+    public Object postProcessBeforeInitialization(Object bean, String name) {
+        return bean instanceof PlatformTransactionManager manager && unshared.remove(name) == bean ? watching(manager) : bean;
+    }
+
+    @Override
+    public Object postProcessAfterInitialization(Object bean, String name) {
+        if (bean instanceof PlatformTransactionManager manager) {
+            TransactionWatch.watch(manager);
+        }
+        return bean;
+    }
+
+    private static PlatformTransactionManager watching(PlatformTransactionManager manager) {
         // Those modules are optional, and a native image may hide the fields.
         return NativeDetector.inNativeImage() ? manager : switch (manager.getClass().getName()) {
             case "org.springframework.jdbc.datasource.DataSourceTransactionManager" -> OfDataSource.like(manager);
@@ -43,33 +82,14 @@ final class JoinWatch {
     }
 
     private static PlatformTransactionManager copy(PlatformTransactionManager original, AbstractPlatformTransactionManager copy) {
-        TransactionWatch.watch(original);
         ReflectionUtils.shallowCopyFieldState(original, copy);
-        copy.setTransactionExecutionListeners(new ArrayList<>(copy.getTransactionExecutionListeners()));
-        copy.addListener(new Savepoints());
         return copy;
     }
 
     private static void check(PlatformTransactionManager manager, DefaultTransactionStatus call, TransactionDefinition definition) {
         if (call.hasTransaction() && !call.isNewTransaction()) {
             SpringTransactions.checkJoin(definition, Objects.requireNonNullElse(definition.getName(), "a transaction"), () -> manager);
-            note(call);
-        }
-    }
-
-    private static void note(DefaultTransactionStatus call) {
-        if (call.getTransaction() instanceof JdbcTransactionObjectSupport transaction && transaction.hasConnectionHolder()) {
-            TransactionWatch.joined(transaction.getConnectionHolder(), call);
-        }
-    }
-
-    /** A call with {@code NESTED} is shown only to listeners, and without its attributes. */
-    private static final class Savepoints implements TransactionExecutionListener {
-        @Override
-        public void afterBegin(TransactionExecution execution, @Nullable Throwable failure) {
-            if (failure == null && execution instanceof DefaultTransactionStatus call && call.hasSavepoint()) {
-                note(call);
-            }
+            TransactionWatch.joined(call);
         }
     }
 
@@ -77,7 +97,6 @@ final class JoinWatch {
         private static final long serialVersionUID = 1L;
 
         static PlatformTransactionManager like(PlatformTransactionManager original) {
-            ((DataSourceTransactionManager) original).afterPropertiesSet();
             return copy(original, new OfDataSource());
         }
 
@@ -92,7 +111,6 @@ final class JoinWatch {
         private static final long serialVersionUID = 1L;
 
         static PlatformTransactionManager like(PlatformTransactionManager original) {
-            ((JdbcTransactionManager) original).afterPropertiesSet();
             return copy(original, new OfJdbc());
         }
 
@@ -107,7 +125,6 @@ final class JoinWatch {
         private static final long serialVersionUID = 1L;
 
         static PlatformTransactionManager like(PlatformTransactionManager original) {
-            ((JpaTransactionManager) original).afterPropertiesSet();
             OfJpa jpa = new OfJpa();
             // Its field is final, so it is not copied.
             jpa.setJpaPropertyMap(((JpaTransactionManager) original).getJpaPropertyMap());

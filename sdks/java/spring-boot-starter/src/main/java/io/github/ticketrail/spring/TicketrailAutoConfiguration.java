@@ -12,6 +12,7 @@ import java.util.Map;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
@@ -103,23 +104,9 @@ public final class TicketrailAutoConfiguration {
     static class TransactionsConfiguration {
         /** Lets each client see Spring's transactions, for its warning of a direct call, and the inbox and the outbox their joins. */
         @Bean
-        static BeanPostProcessor ticketrailTransactionWatch() {
+        static BeanPostProcessor ticketrailTransactionWatch(ConfigurableListableBeanFactory beans) {
             DirectCalls.watch(TransactionWatch::isOpen);
-            return new BeanPostProcessor() {
-                /** This comes before the proxies and the spies that wrap a bean. */
-                @Override
-                public Object postProcessBeforeInitialization(Object bean, String name) {
-                    return bean instanceof PlatformTransactionManager manager ? JoinWatch.watching(manager) : bean;
-                }
-
-                @Override
-                public Object postProcessAfterInitialization(Object bean, String name) {
-                    if (bean instanceof PlatformTransactionManager manager) {
-                        TransactionWatch.watch(manager);
-                    }
-                    return bean;
-                }
-            };
+            return new JoinWatch(beans);
         }
     }
 }

@@ -1,16 +1,23 @@
 package io.github.ticketrail.spring;
 
+import java.util.ArrayDeque;
 import java.util.ArrayList;
+import java.util.Deque;
 import java.util.List;
 import java.util.Objects;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
+import org.springframework.jdbc.datasource.JdbcTransactionObjectSupport;
 import org.springframework.transaction.ConfigurableTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
+import org.springframework.transaction.TransactionStatus;
+import org.springframework.transaction.support.DefaultTransactionStatus;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
+import org.springframework.util.ClassUtils;
 
 /**
  * Tells a transaction that is open from one that has ended. While Spring runs the callbacks after a commit or a rollback, it still
@@ -20,9 +27,19 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 final class TransactionWatch implements TransactionExecutionListener {
     private static final TransactionWatch LISTENER = new TransactionWatch();
     private static final ThreadLocal<@Nullable Watched> INNERMOST = new ThreadLocal<>();
+    private static final boolean HAS_JDBC =
+            ClassUtils.isPresent("org.springframework.jdbc.datasource.ConnectionHolder", TransactionWatch.class.getClassLoader());
 
-    /** A call that has joined a transaction from inside one of another manager, and the resources that were there before it. */
-    private record Join(TransactionExecution execution, List<Object> resources) {}
+    /**
+     * A call that has joined the transaction of {@code holder}, and the resources that were there before it. One without a holder has
+     * suspended the innermost transaction.
+     */
+    private record Call(TransactionExecution execution, @Nullable Object holder, List<Object> resources, CallSite site) {}
+
+    /** {@code writing} has the resources of other transactions, unless they are read-only or have ended. */
+    record Inside(List<Object> writing, boolean isJoinedAgain, boolean isInUnseenJoin) {
+        static final Inside NOTHING = new Inside(List.of(), false, false);
+    }
 
     /** It learns of the end before any callback of the application does. */
     private static final class Watched implements TransactionSynchronization {
@@ -30,13 +47,16 @@ final class TransactionWatch implements TransactionExecutionListener {
         private final @Nullable Watched outer;
         /** What was bound to the thread when it began, such as the holder of its connection. */
         private final List<Object> resources = List.copyOf(TransactionSynchronizationManager.getResourceMap().values());
-        private final List<Join> joins = new ArrayList<>();
+        private final CallSite site;
+        /** Those made while it was the innermost that is watched, the latest first. */
+        private final Deque<Call> calls = new ArrayDeque<>();
         private boolean hasEnded;
         private boolean isSuspended;
 
         Watched(TransactionExecution execution, @Nullable Watched outer) {
             this.execution = execution;
             this.outer = outer;
+            site = outer == null ? CallSite.ofMethod() : CallSite.here();
         }
 
         /** Whether a transaction of another manager has begun inside this one. Only the suspension shows one that is not watched. */
@@ -44,8 +64,29 @@ final class TransactionWatch implements TransactionExecutionListener {
             return isSuspended || this != current();
         }
 
-        @Nullable Join openJoin() {
-            return joins.stream().filter(join -> !join.execution.isCompleted()).reduce((earlier, later) -> later).orElse(null);
+        Deque<Call> openCalls() {
+            calls.removeIf(call -> call.execution.isCompleted());
+            return calls;
+        }
+
+        CallSite lastSeen() {
+            return openCalls().isEmpty() ? site : calls.getFirst().site;
+        }
+
+        /** Notes the innermost {@code @Transactional} method, if it has joined a transaction since the last call that was seen. */
+        void noteMethod() {
+            CallSite start = CallSite.ofMethod();
+            TransactionStatus method = start.method();
+            if (method != null && method != lastSeen().method() && !method.isNewTransaction()) {
+                noteJoin(method, () -> start);
+            }
+        }
+
+        void noteJoin(TransactionExecution call, Supplier<CallSite> where) {
+            Object holder = holderOf(call);
+            if (holder != null && (holder != holderOf(execution) || !openCalls().isEmpty())) {
+                openCalls().push(new Call(call, holder, resources(), where.get()));
+            }
         }
 
         @Override
@@ -55,11 +96,14 @@ final class TransactionWatch implements TransactionExecutionListener {
 
         @Override
         public void suspend() {
+            noteMethod();
+            calls.push(new Call(execution, null, List.of(), CallSite.here()));
             isSuspended = true;
         }
 
         @Override
         public void resume() {
+            calls.removeIf(call -> call.holder == null);
             isSuspended = false;
         }
 
@@ -97,18 +141,19 @@ final class TransactionWatch implements TransactionExecutionListener {
         return watched != null && watched.hasEnded;
     }
 
-    /** Notes that a call has joined this resource's transaction, which is then the innermost again until that call ends. */
-    static void joined(Object resource, TransactionExecution call) {
-        Watched owner = owner(resource);
-        if (owner != null && owner.isOuter()) {
-            owner.joins.removeIf(join -> join.execution.isCompleted());
-            owner.joins.add(new Join(call, resources()));
+    /** Notes that a call has joined a transaction, which is then the innermost again until that call ends. */
+    static void joined(TransactionExecution call) {
+        Watched current = current();
+        if (current != null) {
+            current.noteMethod();
+            current.noteJoin(call, CallSite::here);
         }
     }
 
-    static boolean isJoinedAgain(@Nullable Object resource) {
-        Watched owner = owner(resource);
-        return owner != null && owner.openJoin() != null;
+    private static @Nullable Object holderOf(TransactionExecution execution) {
+        return HAS_JDBC && execution instanceof DefaultTransactionStatus call && call.hasTransaction()
+                && call.getTransaction() instanceof JdbcTransactionObjectSupport jdbc && jdbc.hasConnectionHolder()
+                ? jdbc.getConnectionHolder() : null;
     }
 
     /** Whether the innermost transaction is of a manager that is not watched, inside one that is. */
@@ -117,15 +162,28 @@ final class TransactionWatch implements TransactionExecutionListener {
         return current != null && current.isSuspended;
     }
 
-    /** The resources of other transactions that have begun inside this resource's, unless they are read-only or have ended. */
-    static List<Object> writingInside(@Nullable Object resource) {
+    /** Says what has begun, or was joined, inside this resource's transaction and inside the last call that joined it. */
+    static Inside inside(@Nullable Object resource) {
+        Watched current = current();
         Watched owner = owner(resource);
-        if (owner == null || !owner.isOuter()) {
-            return List.of();
+        if (current == null || owner == null) {
+            return Inside.NOTHING;
         }
-        Join join = owner.openJoin();
-        List<Object> before = join == null ? resourcesFrom(owner).toList() : join.resources;
-        return resources().stream().filter(other -> !contains(before, other) && isWriting(other)).toList();
+        current.noteMethod();
+        List<Call> calls = outwardsFrom(current).takeWhile(watched -> watched != owner.outer)
+                .flatMap(watched -> watched.openCalls().stream()).toList();
+        if (calls.isEmpty() && !owner.isOuter()) {
+            return Inside.NOTHING;
+        }
+        // Such a template may have joined any transaction, so the joins around it prove nothing.
+        boolean isInUnseenJoin = CallSite.here().isInTemplateSince(current.lastSeen());
+        List<Call> joins = isInUnseenJoin ? List.of() : calls.stream().filter(call -> call.holder != null).toList();
+        Call own = joins.stream().filter(join -> join.holder == resource).findFirst().orElse(null);
+        List<Object> before = own == null ? resourcesFrom(owner).toList() : own.resources;
+        Stream<Object> begun = owner.isOuter() ? resources().stream().filter(other -> !contains(before, other)) : Stream.empty();
+        Stream<Object> joined = joins.stream().takeWhile(join -> join != own).filter(join -> !join.execution.isReadOnly())
+                .map(Call::holder);
+        return new Inside(Stream.concat(begun, joined).filter(TransactionWatch::isWriting).toList(), own != null, isInUnseenJoin);
     }
 
     private static boolean isWriting(Object resource) {
@@ -177,6 +235,9 @@ final class TransactionWatch implements TransactionExecutionListener {
                 TransactionSynchronizationManager.registerSynchronization(watched);
             }
             INNERMOST.set(watched);
+        } else if (failure == null) {
+            // A call with NESTED has made a savepoint.
+            joined(execution);
         }
     }
 

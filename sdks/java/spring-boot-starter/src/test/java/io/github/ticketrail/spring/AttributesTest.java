@@ -14,6 +14,7 @@ import io.github.ticketrail.client.OutboxException;
 import io.github.ticketrail.client.Saga;
 import io.github.ticketrail.client.SagaInfo;
 import io.github.ticketrail.client.TaskException;
+import jakarta.persistence.EntityManagerFactory;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
@@ -29,13 +30,14 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Nested;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestInstance;
+import org.springframework.boot.hibernate.autoconfigure.HibernateJpaAutoConfiguration;
+import org.springframework.boot.jdbc.autoconfigure.DataSourceTransactionManagerAutoConfiguration;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.context.annotation.Import;
 import org.springframework.core.env.MapPropertySource;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.support.JdbcTransactionManager;
-import org.springframework.orm.jpa.JpaTransactionManager;
 import org.springframework.orm.jpa.LocalContainerEntityManagerFactoryBean;
 import org.springframework.orm.jpa.persistenceunit.PersistenceManagedTypes;
 import org.springframework.orm.jpa.vendor.HibernateJpaVendorAdapter;
@@ -214,7 +216,8 @@ class AttributesTest {
         JdbcTemplate sql;
         Seats seats;
 
-        abstract PlatformTransactionManager manager();
+        /** Lets Spring Boot declare the manager. */
+        abstract void configureManager();
 
         @BeforeAll
         void start() throws Exception {
@@ -236,7 +239,7 @@ class AttributesTest {
             context.getEnvironment().getPropertySources()
                     .addFirst(new MapPropertySource("test", Map.of("ticketrail.addr", RAIL.address(), "q", name, "seconds", "2")));
             context.registerBean(DataSource.class, () -> database);
-            context.registerBean(PlatformTransactionManager.class, this::manager);
+            configureManager();
             context.register(Application.class);
             context.refresh();
             manager = context.getBean(PlatformTransactionManager.class);
@@ -401,8 +404,8 @@ class AttributesTest {
     @Nested
     class Jdbc extends Table {
         @Override
-        PlatformTransactionManager manager() {
-            return new JdbcTransactionManager(database);
+        void configureManager() {
+            context.register(DataSourceTransactionManagerAutoConfiguration.class);
         }
 
         @Test
@@ -431,11 +434,12 @@ class AttributesTest {
         }
 
         @Override
-        PlatformTransactionManager manager() {
-            JpaTransactionManager jpa = new JpaTransactionManager(hibernate("create").getObject());
+        void configureManager() {
+            context.registerBean(EntityManagerFactory.class, () -> hibernate("create").getObject());
+            context.register(HibernateJpaAutoConfiguration.class);
             // As in Spring 6. Otherwise the listener with NESTED fails the start.
-            jpa.setNestedTransactionAllowed(true);
-            return jpa;
+            context.addBeanFactoryPostProcessor(beans ->
+                    beans.getBeanDefinition("transactionManager").getPropertyValues().add("nestedTransactionAllowed", true));
         }
 
         @Test

@@ -8,14 +8,26 @@ import jakarta.persistence.EntityManagerFactory;
 import java.lang.reflect.Field;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.atomic.AtomicReference;
+import java.util.function.BiFunction;
 import java.util.function.Consumer;
 import java.util.function.IntConsumer;
+import java.util.stream.Stream;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.aop.framework.ProxyFactory;
+import org.springframework.aop.target.SingletonTargetSource;
+import org.springframework.beans.factory.BeanFactory;
+import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
+import org.springframework.boot.hibernate.autoconfigure.HibernateJpaAutoConfiguration;
+import org.springframework.boot.jdbc.autoconfigure.DataSourceTransactionManagerAutoConfiguration;
+import org.springframework.boot.test.context.runner.ApplicationContextRunner;
+import org.springframework.context.support.GenericApplicationContext;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
@@ -27,6 +39,9 @@ import org.springframework.orm.jpa.vendor.HibernateJpaVendorAdapter;
 import org.springframework.transaction.IllegalTransactionStateException;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.TransactionManager;
+import org.springframework.transaction.interceptor.MatchAlwaysTransactionAttributeSource;
+import org.springframework.transaction.interceptor.TransactionInterceptor;
 import org.springframework.transaction.support.AbstractPlatformTransactionManager;
 import org.springframework.transaction.support.DefaultTransactionStatus;
 import org.springframework.transaction.support.TransactionSynchronization;
@@ -94,21 +109,54 @@ class ManagersTest {
         entities.close();
     }
 
-    private void with(PlatformTransactionManager ofShop, PlatformTransactionManager inner, boolean isBean, Runnable test) {
-        var application = Servers.application().withBean(DataSource.class, () -> shop)
-                .withBean("own", PlatformTransactionManager.class, () -> ofShop, bean -> bean.setPrimary(true));
-        (isBean ? application.withBean("other", PlatformTransactionManager.class, () -> inner) : application).run(context -> {
+    private static ApplicationContextRunner bootsJdbc() {
+        return Servers.application().withBean(DataSource.class, () -> shop)
+                .withConfiguration(AutoConfigurations.of(DataSourceTransactionManagerAutoConfiguration.class));
+    }
+
+    private static ApplicationContextRunner bootsJpa() {
+        return Servers.application().withBean(DataSource.class, () -> shop)
+                .withBean(EntityManagerFactory.class, () -> entities, bean -> bean.setDestroyMethodName(""))
+                .withConfiguration(AutoConfigurations.of(HibernateJpaAutoConfiguration.class));
+    }
+
+    private static ApplicationContextRunner declaring(PlatformTransactionManager manager) {
+        return bootsJdbc().withBean("transactionManager", PlatformTransactionManager.class, () -> manager);
+    }
+
+    @SuppressWarnings("serial") // The subclass is never serialized.
+    private static List<ApplicationContextRunner> declared() {
+        return List.of(declaring(new JpaTransactionManager(entities)), declaring(new JdbcTransactionManager(shop) {}));
+    }
+
+    private static List<ApplicationContextRunner> all() {
+        return Stream.concat(Stream.of(bootsJdbc(), bootsJpa()), declared().stream()).toList();
+    }
+
+    private void with(ApplicationContextRunner application, PlatformTransactionManager inner, boolean isBean, Runnable test) {
+        // Spring Boot declares no manager beside another candidate.
+        (isBean ? application.withBean("other", PlatformTransactionManager.class, () -> inner, bean -> bean.setAutowireCandidate(false))
+                : application).run(context -> {
             outbox = context.getBean(Outbox.class);
-            own = context.getBean("own", PlatformTransactionManager.class);
+            own = context.getBean("transactionManager", PlatformTransactionManager.class);
             other = isBean ? context.getBean("other", PlatformTransactionManager.class) : inner;
             test.run();
         });
     }
 
+    private void withBilling(List<ApplicationContextRunner> applications, boolean isBean, Runnable test) {
+        applications.forEach(application -> with(application, new DataSourceTransactionManager(billing), isBean, test));
+    }
+
     private void withBilling(boolean isBean, Runnable test) {
-        for (PlatformTransactionManager ofShop : List.of(new JdbcTransactionManager(shop), new JpaTransactionManager(entities))) {
-            with(ofShop, new DataSourceTransactionManager(billing), isBean, test);
-        }
+        withBilling(all(), isBean, test);
+    }
+
+    /** Runs the work as a {@code @Transactional} method of this manager. */
+    private static void inMethod(TransactionManager manager, Runnable work) {
+        ProxyFactory proxy = new ProxyFactory(Runnable.class, new SingletonTargetSource(work));
+        proxy.addAdvice(new TransactionInterceptor(manager, new MatchAlwaysTransactionAttributeSource()));
+        ((Runnable) proxy.getProxy()).run();
     }
 
     private static void in(PlatformTransactionManager manager, Consumer<TransactionTemplate> attributes, Runnable work) {
@@ -183,16 +231,65 @@ class ManagersTest {
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
     void aJoinMakesTheShopsTransactionTheInnermostUntilItEnds(boolean isBean) {
-        withBilling(isBean, () -> assertFollowsTheShop(1, () -> rollingBack(other, () -> {
+        PlatformTransactionManager watched = new JdbcTransactionManager(reports);
+        TransactionWatch.watch(watched);
+        withBilling(List.of(bootsJdbc(), bootsJpa()), isBean, () -> assertFollowsTheShop(1, () -> rollingBack(other, () -> {
             in(own, () -> {
                 new JdbcTemplate(reports).execute("SELECT 1");
                 send();
-                in(new JdbcTransactionManager(reports), this::assertRefused);
+                in(watched, this::assertRefused);
             });
             assertRefused();
         })));
-        with(new JdbcTransactionManager(shop), new JdbcTransactionManager(billing), isBean, () -> assertFollowsTheShop(1, () ->
-                in(other, () -> in(own, nested -> nested.setPropagationBehavior(TransactionDefinition.PROPAGATION_NESTED), this::send))));
+        withBilling(List.of(bootsJdbc(), declaring(new JdbcTransactionManager(shop))), isBean, () -> assertFollowsTheShop(1, () ->
+                rollingBack(other, () ->
+                        in(own, nested -> nested.setPropagationBehavior(TransactionDefinition.PROPAGATION_NESTED), this::send))));
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void aMethodOfAnyManagerJoinsTheShopsTransaction(boolean isBean) {
+        Consumer<TransactionManager> test = joining -> assertFollowsTheShop(1, () -> rollingBack(other, () -> {
+            inMethod(joining, this::send);
+            assertRefused();
+        }));
+        withBilling(isBean, () -> test.accept(own));
+        withBilling(List.of(bootsJdbc()), isBean, () -> test.accept(new DataSourceTransactionManager(shop)));
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {true, false})
+    void aMethodOfAnotherDatabaseRefusesACallAlsoIfItJoins(boolean isBean) {
+        withBilling(isBean, () -> {
+            Runnable work = () -> {
+                inMethod(other, this::assertRefused);
+                inMethod(other, () -> inMethod(own, this::send));
+                send();
+            };
+            assertFollowsTheShop(2, () -> rollingBack(other, () -> inMethod(own, work)));
+            rollingBack(other, () -> inMethod(own, work));
+            assertSent(2);
+            assertFollowsTheShop(0, () -> inMethod(other, this::assertRefused));
+            inMethod(other, () -> inMethod(other, () -> in(own, this::send)));
+            assertSent(1);
+        });
+    }
+
+    @Test
+    void aRowFollowsTheInnermostOfTwoManagersThatAreNoBeans() {
+        with(bootsJdbc(), new JdbcTransactionManager(billing), false, () -> {
+            Runnable work = () -> in(own, () -> rollingBack(new JdbcTransactionManager(reports), this::send));
+            assertThatThrownBy(() -> in(own, () -> in(other, work))).hasMessageContaining("rollback-only");
+            assertSent(0);
+        });
+    }
+
+    @Test
+    void aTransactionInsideAMethodDoesNotHideItsJoin() {
+        withBilling(true, () -> assertFollowsTheShop(1, () -> rollingBack(other, () -> inMethod(own, () -> {
+            in(new JdbcTransactionManager(reports), reading -> reading.setReadOnly(true), this::send);
+            in(new JdbcTransactionManager(reports), this::assertRefused);
+        }))));
     }
 
     @ParameterizedTest
@@ -211,7 +308,7 @@ class ManagersTest {
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
     void aManagerWithoutADatabaseRefusesNothing(boolean isBean) {
-        IntConsumer test = synchronization -> with(new JdbcTransactionManager(shop), new Broker(synchronization), isBean, () -> {
+        IntConsumer test = synchronization -> with(bootsJdbc(), new Broker(synchronization), isBean, () -> {
             assertFollowsTheShop(1, () -> in(other, this::send));
             assertFollowsTheShop(1, () -> rollingBack(other, () -> in(own, this::send)));
         });
@@ -221,32 +318,71 @@ class ManagersTest {
 
     @ParameterizedTest
     @ValueSource(booleans = {true, false})
-    @SuppressWarnings("serial") // The subclasses are never serialized.
     void whereAJoinCannotBeSeenTheShopCommitsOnlyIfTheInnerTransactionHas(boolean isBean) {
-        for (PlatformTransactionManager subclass : List.of(new JdbcTransactionManager(shop) {}, new JpaTransactionManager(entities) {})) {
-            with(subclass, new JdbcTransactionManager(billing), isBean, () -> {
-                assertFollowsTheShop(1, () -> in(other, () -> in(own, this::send)));
-                assertThatThrownBy(() -> in(own, () -> rollingBack(other, this::send))).hasMessageContaining("rollback-only");
-                assertSent(0);
-            });
-        }
+        withBilling(declared(), isBean, () -> assertFollowsTheShop(1, () -> inMethod(other, () -> in(own, this::send))));
+        withBilling(List.of(bootsJdbc()), isBean, () ->
+                assertFollowsTheShop(1, () -> in(other, () -> in(new DataSourceTransactionManager(shop), this::send))));
+        withBilling(isBean, () -> {
+            assertThatThrownBy(() -> in(own, () -> rollingBack(other, () -> in(own, () -> in(other, this::send)))))
+                    .hasMessageContaining("rollback-only");
+            assertSent(0);
+        });
     }
 
     @Test
-    void theBeanHasTheClassAndTheSettingsOfTheApplicationsManager() {
-        JpaTransactionManager jpa = new JpaTransactionManager();
-        jpa.setEntityManagerFactory(entities);
-        jpa.setJpaPropertyMap(Map.of("jakarta.persistence.query.timeout", 7));
-        for (var original : List.of(new DataSourceTransactionManager(shop), new JdbcTransactionManager(shop), jpa)) {
-            original.setDefaultTimeout(7);
-            with(original, original, false, () -> {
-                assertThat(own).isInstanceOf(original.getClass());
-                assertThat(((AbstractPlatformTransactionManager) own).getTransactionExecutionListeners())
-                        .containsAll(original.getTransactionExecutionListeners());
+    void aManagerThatTheApplicationDeclaresIsTheBean() {
+        for (var manager : List.of(new DataSourceTransactionManager(shop), new JdbcTransactionManager(shop),
+                new JpaTransactionManager(entities))) {
+            with(declaring(manager), manager, false, () -> assertThat(own).isSameAs(manager));
+        }
+    }
+
+    /** Calls this with Spring Boot's manager before the starter sees it, and goes on with the result. */
+    private static ApplicationContextRunner intercepting(
+            ApplicationContextRunner application, BiFunction<BeanFactory, Object, Object> interceptor) {
+        return application.withInitializer(context -> context.getBeanFactory().addBeanPostProcessor(new BeanPostProcessor() {
+            @Override
+            public Object postProcessBeforeInitialization(Object bean, String name) {
+                return name.equals("transactionManager") ? interceptor.apply(context.getBeanFactory(), bean) : bean;
+            }
+        }));
+    }
+
+    @Test
+    void aManagerThatWasSwappedForAnotherStays() {
+        JdbcTransactionManager spy = new JdbcTransactionManager(shop);
+        with(intercepting(bootsJdbc(), (beans, manager) -> spy), spy, false, () -> assertThat(own).isSameAs(spy));
+    }
+
+    record Audit(PlatformTransactionManager manager) {}
+
+    @Test
+    void aManagerInACircularReferenceStays() {
+        var application = bootsJpa().withAllowCircularReferences(true).withInitializer(context ->
+                ((GenericApplicationContext) context).registerBean(Audit.class, bean -> bean.setLazyInit(true)));
+        intercepting(application, (beans, manager) -> beans.getBean(Audit.class).manager()).run(context ->
+                assertThat(context.getBean(Audit.class).manager()).isSameAs(context.getBean("transactionManager")));
+    }
+
+    @Test
+    void theBeanHasTheClassAndTheSettingsOfSpringBootsManager() {
+        var plain = bootsJdbc().withPropertyValues("spring.dao.exceptiontranslation.enabled=false",
+                "spring.persistence.exceptiontranslation.enabled=false");
+        for (ApplicationContextRunner application : List.of(plain, bootsJdbc(), bootsJpa())) {
+            AtomicReference<Object> made = new AtomicReference<>();
+            withBilling(List.of(intercepting(application, (beans, manager) -> {
+                ((AbstractPlatformTransactionManager) manager).setDefaultTimeout(7);
+                if (manager instanceof JpaTransactionManager jpa) {
+                    jpa.setJpaPropertyMap(Map.of("jakarta.persistence.query.timeout", 7));
+                    jpa.afterPropertiesSet();
+                }
+                made.set(manager);
+                return manager;
+            })), false, () -> {
+                Object original = made.get();
+                assertThat(own).isInstanceOf(original.getClass()).isNotSameAs(original);
                 ReflectionUtils.doWithFields(original.getClass(), field -> assertSame(field, original),
                         field -> !field.getName().equals("transactionExecutionListeners"));
-                in(original, this::send);
-                assertSent(1);
             });
         }
     }
