@@ -140,6 +140,9 @@ features! {
     /// A restored state remembers the time from which it numbers. A restore or a resent start marks a saga, which a cancel can then
     /// undo by force.
     Restores = 11,
+
+    /// A restored state remembers its moment, and a resent saga keeps it.
+    RestoredMoments = 12,
 }
 
 impl Feature {

@@ -491,6 +491,8 @@ pub const QUEUE_IDS_PER_MS: u64 = 100;
 /// How far the time of a restored state may be ahead of the clock. The clocks of two regions differ a little, and that must not
 /// block a promotion. The numbers are safe regardless, because no counter may be ahead at all.
 pub const RESTORE_CLOCK_SKEW_MS: u64 = 60_000;
+/// For how long after a restore its lost work may still be resent. The restore of a backup from that time keeps the earlier moment.
+pub const RESEND_MS: u64 = 7 * DAY_MS;
 /// Raft groups of a cluster, the first one included.
 pub const RAFT_GROUPS: u32 = 8;
 /// Recoveries that a cluster remembers, to refuse disks from before them: more than a cluster ever has.

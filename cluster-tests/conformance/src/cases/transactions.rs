@@ -104,7 +104,7 @@ pub(super) fn bad_input(stage: &Stage<'_>) -> anyhow::Result<()> {
     fails(send("orders", "a"), "commit", "ticketrail_outbox")?;
     driver.ask(json!({"do": "install", "postgres": postgres}))?;
     fails(send("orders", "a"), "closed", "transaction")?;
-    // A driver that begins the next transaction by itself has no error to give, and rolls that one back.
+    // A driver that begins the next transaction by itself has no error to give, and rolls the new transaction back.
     let calls = [send("orders", "a")];
     driver.tell(&json!({"do": "outbox", "postgres": postgres, "calls": calls, "end": "raw_rollback"}))?;
     let reply = driver.reply()?;

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::fault::Fault;
+use crate::feature::Feature;
 use crate::keys::{self, Tag};
 use crate::query::SagaPhase;
 use crate::refs::SagaKey;
@@ -13,7 +14,7 @@ use crate::state::header::Header;
 use crate::state::view::View;
 use crate::state::writes::WriteSet;
 use crate::time::Timestamp;
-use crate::{LogPosition, topic};
+use crate::{LogPosition, limits, topic};
 
 /// A saga that a restore has marked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +45,11 @@ pub fn mark_sagas(view: &dyn View, from: &[u8], limit: usize, now: Timestamp) ->
     let mut txn = Txn::begin(view, LogPosition { term, index: index.saturating_add(1) })?;
     // No log entry stands for this, so the state keeps its position.
     txn.at.index = index;
+    // Soon after an earlier restore, what that has lost may not have been resent yet.
+    let is_settled = txn.header.doubt_until_ms.saturating_add(limits::RESEND_MS) < txn.header.cluster_ms;
+    if is_settled && txn.header.has(Feature::RestoredMoments) {
+        txn.header.lost_since_ms = txn.header.cluster_ms;
+    }
     txn.header.doubt_until_ms = now.0.max(txn.header.cluster_ms);
     let (first, end) = keys::space(Tag::SagaPhase);
     let from = if from.is_empty() { first.as_slice() } else { from };
@@ -69,7 +75,7 @@ pub fn mark_sagas(view: &dyn View, from: &[u8], limit: usize, now: Timestamp) ->
 
 fn mark(txn: &mut Txn<'_>, mut saga: Instance) -> Result<MarkedSaga, Fault> {
     let (key, status) = (saga.record.key.clone(), saga.status()?);
-    saga.mark_restored();
+    saga.mark_restored(txn);
     let overdue = (1..=txn.header.doubt_until_ms).contains(&saga.record.deadline_ms);
     if overdue {
         saga.pass_deadline(txn)?;

@@ -58,6 +58,9 @@ pub(crate) struct RestoredRecord {
     /// Why the saga is halted; absent: it is not.
     #[prost(enumeration = "HaltCause", optional, tag = "2")]
     pub halt: Option<i32>,
+    /// The header's `lost_since_ms` when it was marked. A later restore must not change which saga it repeats.
+    #[prost(uint64, tag = "3")]
+    pub lost_since_ms: u64,
 }
 
 impl SagaRecord {
@@ -80,17 +83,18 @@ impl SagaRecord {
 
 impl Instance {
     /// Marks it, unless an earlier restore has.
-    pub(crate) fn mark_restored(&mut self) {
+    pub(crate) fn mark_restored(&mut self, txn: &Txn<'_>) {
         let own_ms = self.record.deadline_ms.saturating_sub(self.record.started_ms);
         let full_deadline_ms = own_ms.max(self.definition.deadline_ms);
-        self.record.restored.get_or_insert(RestoredRecord { full_deadline_ms, halt: None });
+        let lost_since_ms = txn.header.lost_since_ms;
+        self.record.restored.get_or_insert(RestoredRecord { full_deadline_ms, halt: None, lost_since_ms });
     }
 
     /// The earliest start of a lost saga that this one may repeat. `None`: nothing can have been lost.
     pub(crate) fn repeats_since(&self, txn: &Txn<'_>) -> Result<Option<Timestamp>, Fault> {
         // A cluster that knew a saga which started since then would have taken this start for its duplicate.
-        let before = |ms: u64| self.record.started_ms.saturating_sub(ms);
-        let retained = before(self.definition.retention_ms.unwrap_or(limits::SAGA_RETENTION_DEFAULT_MS));
+        let retention_ms = self.definition.retention_ms.unwrap_or(limits::SAGA_RETENTION_DEFAULT_MS);
+        let retained = self.record.started_ms.saturating_sub(retention_ms);
         let headers = self.record.restored.map(|_| message::headers(txn, self.number, &self.record)).transpose()?;
         let Some(headers) = headers.filter(|headers| headers.contains_key(RESENT_HEADER)) else {
             let lost_until = txn.header.restored_ms.max(txn.header.doubt_until_ms);
@@ -99,7 +103,10 @@ impl Instance {
         // The outage may have lasted longer than the retention.
         let first_sent = headers.get(FIRST_SENT_HEADER).and_then(|ms| ms.parse::<u64>().ok());
         let first_sent = first_sent.map(|ms| ms.saturating_sub(limits::RESTORE_CLOCK_SKEW_MS));
-        Ok(Some(Timestamp(retained.min(first_sent.unwrap_or(before(limits::SAGA_RETENTION_DEFAULT_MS))))))
+        // Without that time, it repeats any saga that the restored state still knew, or has lost.
+        let known = self.record.restored.map_or(0, |restored| restored.lost_since_ms).saturating_sub(retention_ms);
+        // A client may take the epoch itself for no time.
+        Ok(Some(Timestamp(retained.min(first_sent.unwrap_or(known)).max(1))))
     }
 
     /// Whether it compensates only on proof: it is marked and running, and its pivot has not begun.

@@ -121,7 +121,7 @@ pub(crate) fn run(
     };
     clock::set_deadline(txn, &saga);
     if part.is_resent(txn) {
-        saga.mark_restored();
+        saga.mark_restored(txn);
     }
     saga.put_input(txn, &part.input);
     saga.record.content_type.clone_from(&part.content_type);

@@ -92,6 +92,9 @@ pub(crate) struct Header {
     /// What was due by this cluster time may have been done by the cluster that this one was restored from; 0: it was not restored.
     #[prost(uint64, tag = "28")]
     pub doubt_until_ms: u64,
+    /// The cluster time of the restored state: the work after it was lost. 0: there was no restore in a format that notes this.
+    #[prost(uint64, tag = "29")]
+    pub lost_since_ms: u64,
     /// Topics now.
     #[prost(uint64, tag = "40")]
     pub topics: u64,

@@ -135,16 +135,24 @@ fn a_worker_learns_which_lost_sagas_this_one_may_repeat() -> Done {
         Ok::<_, String>(step.repeats_since.map(|since| started_at.0 - since.0))
     };
     assert_eq!(reach(&mut world, "never restored", &[])?, None);
+    let resent = || (RESENT_HEADER, "true".to_owned());
+    assert_eq!(reach(&mut world, "resent, never restored", &[resent()])?, Some(world.now.cluster - 1));
+    let moment = world.now.cluster;
     restore(&mut world, 1_000)?;
     assert_eq!(reach(&mut world, "after a restore", &[])?, Some(HOUR));
     world.outage(2 * HOUR)?;
     assert_eq!(reach(&mut world, "long after it", &[])?, None);
-    let resent = || (RESENT_HEADER, "true".to_owned());
-    assert_eq!(reach(&mut world, "resent", &[resent()])?, Some(WEEK));
+    assert_eq!(reach(&mut world, "resent", &[resent()])?, Some(world.now.cluster - moment + HOUR));
     for (id, age, expected) in [("an old row", 4 * WEEK, 4 * WEEK + 60_000), ("a new row", 0, HOUR)] {
         let first_sent = ("ticketrail-first-sent", (world.now.cluster - age).to_string());
         assert_eq!(reach(&mut world, id, &[resent(), first_sent])?, Some(expected), "{id}");
     }
+    restore(&mut world, 1_000)?;
+    world.outage(4 * WEEK)?;
+    assert_eq!(reach(&mut world, "restored twice", &[resent()])?, Some(world.now.cluster - moment + HOUR));
+    let moment = world.now.cluster;
+    restore(&mut world, 1_000)?;
+    assert_eq!(reach(&mut world, "restored much later", &[resent()])?, Some(world.now.cluster - moment + HOUR));
     Ok(())
 }
 
