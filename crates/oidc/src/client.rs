@@ -44,9 +44,10 @@ pub(crate) fn other(claims: &Claims, issuer: &Issuer) -> Result<Option<OtherClie
     }
     let known: Vec<&str> = issuer.client_ids().chain(issuer.other_clients.iter().map(String::as_str)).collect();
     let clients = if known.is_empty() { "a program for itself".to_owned() } else { known.join(" or ") };
-    // Entra ID and Okta show by another claim which one is theirs. The others may then be a company's own.
-    let providers = [("appidacr", "appid"), ("ver", "cid")].into_iter().filter(|(sign, _)| claims.contains_key(*sign));
-    let mut ordered = ["azp"].into_iter().chain(providers.map(|(_, claim)| claim)).chain(CLIENT_CLAIMS);
+    // Microsoft and Okta show by another claim which one is theirs. The others may then be a company's own.
+    let is_microsofts = claims.contains_key("appidacr") || texts(claims, "ver").any(|version| version == "1.0");
+    let providers = [is_microsofts.then_some("appid"), claims.contains_key("ver").then_some("cid")];
+    let mut ordered = ["azp"].into_iter().chain(providers.into_iter().flatten()).chain(CLIENT_CLAIMS);
     let Some(claim) = ordered.find(|claim| names_client(claims, claim)) else {
         // Then any of its audiences may be the client, or its subject is.
         let is_known = texts(claims, "aud").all(|audience| known.contains(&audience))
@@ -157,6 +158,7 @@ mod tests {
             (json!({ "appid": "crm", "appidacr": "1" }), "appid"),
             // A company's own claim does not hide the provider's.
             (json!({ "appid": "crm", "appidacr": "1", "ver": "1.0", "scp": "read", "cid": "console" }), "appid"),
+            (json!({ "appid": "crm", "ver": "1.0", "scp": "read", "cid": "console" }), "appid"),
             (json!({ "cid": "crm", "ver": 1, "scp": ["openid"], "client_id": "console" }), "cid"),
             (json!({ "client_id": "crm", "scp": ["openid"], "cid": "console" }), "client_id"),
             // An audience is no client.
