@@ -43,7 +43,7 @@ It ends with the time of each step and `N passed, N failed`. Cargo checks the Ru
                  --kill-leaders  runs on three nodes, and kills their leader again and again
   tutorials    runs the first-saga tutorial in each language, exactly as its page says
   quickcart    runs QuickCart with workers in all languages, and its audit
-  releases     runs each release's own tests and examples against today's SDKs; not for Rust
+  releases     runs each release's own tests and examples against today's SDKs
 
   --rail PROGRAM  tests against this program instead of building one
 
@@ -104,7 +104,7 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         }
         Task::Releases => {
             sdks.build(&mut report);
-            releases::add(&sdks, &rail, &mut report);
+            releases::add(&sdks, &rail, languages.rust, &mut report);
         }
     }
     Ok(report.finish())
@@ -159,7 +159,7 @@ pub(crate) fn add_campaign(workspace: &Workspace, report: &mut Report) {
         suite.tutorials(report);
     }
     add_quickcart(&sdks, &rail, report);
-    releases::add(&sdks, &rail, report);
+    releases::add(&sdks, &rail, true, report);
 }
 
 /// Adds the campaign of the example shops to `report`.

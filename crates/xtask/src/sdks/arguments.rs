@@ -83,9 +83,7 @@ impl Arguments {
         if task == Task::Quickcart && !names.is_empty() {
             return Err(format!("expected no language after quickcart, which runs all, but got `{}`", names.join(" ")));
         }
-        if matches!(task, Task::Generate | Task::Lint | Task::Test | Task::Releases)
-            && names.iter().any(|name| name == RUST)
-        {
+        if matches!(task, Task::Generate | Task::Lint | Task::Test) && names.iter().any(|name| name == RUST) {
             return Err(format!("expected a language in sdks/, but got `{RUST}`, which `cargo xtask check` covers"));
         }
         Ok(Arguments { task, languages: Languages::parse(&names)?, options, rail })

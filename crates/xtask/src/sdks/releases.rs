@@ -1,5 +1,7 @@
 //! Runs each release's own tests and examples of an SDK against today's SDK and server. Baselines check names; this checks behaviour.
 
+mod rust;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -19,10 +21,14 @@ const LIST: &str = "differences.txt";
 /// Why a test may fail: it asks for a wrong result, or it tests what is not public.
 const KINDS: [&str; 2] = ["correction:", "private:"];
 
-/// Adds a step for each release that has SDKs to `report`.
-pub(super) fn add(sdks: &Sdks<'_>, rail: &Path, report: &mut Report) {
+/// Adds steps for each release that has SDKs to `report`.
+pub(super) fn add(sdks: &Sdks<'_>, rail: &Path, with_rust: bool, report: &mut Report) {
     let baselines = sdks.workspace.root().join("cluster-tests/baselines/releases");
-    for release in upgrade::releases().filter(|release| baselines.join(release.name).join(FOLDER).is_dir()) {
+    let with_sdks = || upgrade::releases().filter(|release| baselines.join(release.name).join(FOLDER).is_dir());
+    if with_rust {
+        report.tests("SDKs: the releases' tests of Rust", || rust::run(sdks.workspace, with_sdks(), rail));
+    }
+    for release in with_sdks() {
         sdks.each(&format!("the tests of {}", release.name), report, |sdk| {
             run(sdks, sdk, release, rail).unwrap_or_else(Tally::failure).of(&format!("{FOLDER}/{}", sdk.name()))
         });
