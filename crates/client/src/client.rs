@@ -214,6 +214,10 @@ impl Client {
         Ok(Client { inner: Arc::new(inner), ..self.clone() })
     }
 
+    pub(crate) fn first_address(&self) -> String {
+        self.inner.routes.first_address().to_owned()
+    }
+
     /// Returns the same client for one member of its cluster, at an address that the cluster has named. The address gets no request
     /// and no token unless it shows `cluster_id`. `None`: it has not, or the client [follows no hints](ClientBuilder::follow_hints).
     ///

@@ -213,6 +213,11 @@ impl Routes {
         (all.len() > 1).then(|| all.join(", ").into())
     }
 
+    /// The first configured address; empty with the user's channel.
+    pub(crate) fn first_address(&self) -> &str {
+        self.configured.first().map_or("", |address| shown(address))
+    }
+
     /// Whether the user brought the channel.
     pub(crate) fn is_users_channel(&self) -> bool {
         self.configured.is_empty()

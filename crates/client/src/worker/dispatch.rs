@@ -47,7 +47,7 @@ impl Dispatch {
             options,
             start,
             health: Arc::clone(&health),
-            slots: Slots::new(concurrency),
+            slots: Slots::new(concurrency, client.first_address()),
             settlements: Batcher::start(client.clone()),
             extensions: Batcher::start(client.clone()),
             phases: phase.subscribe(),

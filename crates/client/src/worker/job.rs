@@ -18,7 +18,7 @@ use super::{OUTPUT, Output, PAUSE, PAUSE_MAX, Task, TaskContext, TaskError, fail
 use crate::error::{Error, Reason};
 use crate::receive::Delivery;
 use crate::settle::settle_one;
-use crate::{Commit, Settled, Settlement, retry};
+use crate::{Commit, Settled, Settlement, retry, test_clock};
 
 /// How a delivery ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,11 +68,13 @@ pub(super) struct Slots {
     free: Semaphore,
     /// No handler starts before this time: a partner has asked for a pause.
     resume_at: watch::Sender<Instant>,
+    /// That of the worker's node. If a test advances its clock, no slot rests.
+    address: String,
 }
 
 impl Slots {
-    pub(super) fn new(count: usize) -> Self {
-        Self { free: Semaphore::new(count), resume_at: watch::Sender::new(retry::now()) }
+    pub(super) fn new(count: usize, address: String) -> Self {
+        Self { free: Semaphore::new(count), resume_at: watch::Sender::new(retry::now()), address }
     }
 
     async fn acquire(&self) -> Option<SemaphorePermit<'_>> {
@@ -82,7 +84,9 @@ impl Slots {
             if resume_at <= retry::now() {
                 return place;
             }
-            tokio::time::sleep_until(resume_at.into()).await;
+            if test_clock::rest(&self.address, resume_at.saturating_duration_since(retry::now())).await {
+                self.resume_at.send_replace(retry::now());
+            }
         }
     }
 
@@ -157,7 +161,7 @@ impl<'a> Job<'a> {
         // A handler that blocks keeps its slot until it returns.
         if !handler.has_ended() || !self.rest.is_zero() {
             tokio::select! {
-                _ = async { tokio::join!(handler.ended(), tokio::time::sleep(self.rest)) } => {}
+                _ = async { tokio::join!(handler.ended(), test_clock::rest(&shared.slots.address, self.rest)) } => {}
                 () = reached(&mut self.phases, Phase::Draining) => {}
             }
         }

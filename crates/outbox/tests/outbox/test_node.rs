@@ -85,6 +85,23 @@ async fn one_advance_runs_all_retries_and_runs_in_order_and_a_running_handler_ke
 }
 
 #[tokio::test]
+async fn an_advance_skips_the_rest_of_a_slot() {
+    let server = Server::start().await.expect("a node");
+    let client = server.client().expect("a client");
+    client.queue("partner").send("a").await.expect("sent");
+    let at_third_try = async |task: Task| match task.receive_count {
+        3 => Ok(()),
+        _ => Err(TaskError::Unavailable { dependency: String::new(), text: "down".to_owned(), pause: Some(MINUTE) }),
+    };
+    let worker = tokio::spawn(client.queue("partner").worker().concurrency(1).run(at_third_try, pending()));
+    let stats = async || client.admin().describe_queue("partner").await.expect("a queue").stats;
+    until_async("it is held", async || stats().await.delayed == 1).await;
+    server.advance(10 * MINUTE).await.expect("advanced");
+    assert_eq!(stats().await.acked, 1);
+    worker.abort();
+}
+
+#[tokio::test]
 async fn an_advance_fails_if_the_work_never_ends() {
     let server = Server::start().await.expect("a node");
     let client = server.client().expect("a client");
