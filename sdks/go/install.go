@@ -14,7 +14,7 @@ const (
 
 	// The conditions under which the two schemas have nothing left to do.
 	inboxIsComplete = `EXISTS (SELECT FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid
-		WHERE indrelid = to_regclass('ticketrail_inbox') AND relname = 'ticketrail_inbox_age')`
+		WHERE indrelid = to_regclass('ticketrail_inbox') AND relname = 'ticketrail_inbox_age' AND indisvalid)`
 	outboxIsComplete = `num_nulls(to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_renumbered'),
 		to_regclass('ticketrail_outbox_home'), to_regprocedure('ticketrail_outbox_shards()'),
 		to_regclass('ticketrail_outbox_waiting'), to_regclass('ticketrail_outbox_refused'),

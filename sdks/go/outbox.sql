@@ -121,18 +121,21 @@ BEGIN
         SET enable_seqscan = off SET jit = off
     AS $function$
     DECLARE
-        -- The transaction's settings hold what its rows have noted so far: their number, and the hashes of their aggregates, each as 8 hex
-        -- digits and a comma. Their ids and ctids are in batches of 1,000.
-        noted int := coalesce(nullif(current_setting('ticketrail.outbox_rows', true), ''), '0');
-        hashes text := CASE WHEN noted > 0 THEN current_setting('ticketrail.outbox_hashes') ELSE '' END;
-        batch text := 'ticketrail.outbox_batch_' || noted / 1000;
+        -- The transaction's settings hold what its rows have noted so far. The hashes of their aggregates, each as 8 hex digits and a
+        -- comma, are those of all outboxes in the database, whose locks must have one order.
+        hashes text := coalesce(current_setting('ticketrail.outbox_hashes', true), '');
+        -- The others are of this outbox: the number of rows, and their ids and ctids in batches of 1,000.
+        notes text := 'ticketrail.outbox_' || to_regclass('ticketrail_outbox')::oid;
+        noted int := coalesce(nullif(current_setting(notes || '_rows', true), ''), '0');
+        batch text := notes || '_batch_' || noted / 1000;
         -- The last of those ids, or 0 if they have gaps.
-        last_id bigint := CASE WHEN noted > 0 THEN current_setting('ticketrail.outbox_last_id') END;
+        last_id bigint := CASE WHEN noted > 0 THEN current_setting(notes || '_last_id') END;
         -- PostgreSQL has room for only a few thousand locks. With more aggregates than this, a transaction locks the whole outbox.
         most int := least(current_setting('max_locks_per_transaction')::int * current_setting('max_connections')::int / 4, 4096);
         own text := lpad(to_hex(hashtext(NEW.aggregate)), 8, '0') || ',';
         place tid := NEW.ctid;
         hash int;
+        own_ids bigint[];
         places tid[];
         old_ids bigint[];
         new_ids bigint[];
@@ -157,8 +160,8 @@ BEGIN
                 hashes := set_config('ticketrail.outbox_hashes', hashes || own, true);
             END IF;
             last_id := CASE WHEN noted = 0 OR NEW.id = nullif(last_id, 0) + 1 THEN NEW.id ELSE 0 END;
-            PERFORM set_config('ticketrail.outbox_rows', (noted + 1)::text, true),
-                set_config('ticketrail.outbox_last_id', last_id::text, true),
+            PERFORM set_config(notes || '_rows', (noted + 1)::text, true),
+                set_config(notes || '_last_id', last_id::text, true),
                 set_config(batch, CASE WHEN mod(noted, 1000) = 0 THEN '' ELSE current_setting(batch) || ';' END
                     || NEW.id || ' ' || place, true);
             RETURN NULL;
@@ -167,7 +170,7 @@ BEGIN
         IF noted = 0 THEN
             RETURN NULL;
         END IF;
-        PERFORM set_config('ticketrail.outbox_rows', '0', true);
+        PERFORM set_config(notes || '_rows', '0', true);
         IF octet_length(hashes) > 9 * most THEN
             PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox_commit'));
         ELSE
@@ -179,23 +182,26 @@ BEGIN
         IF last_id = pg_sequence_last_value('ticketrail_outbox_id') THEN
             RETURN NULL;
         END IF;
+        -- A row that another insert's trigger or function has written is noted before that insert's own.
+        SELECT array_agg(own_id ORDER BY own_id), array_agg(split_part(entry, ' ', 2)::tid ORDER BY own_id) INTO own_ids, places
+            FROM generate_series(0, (noted - 1) / 1000) AS number,
+                unnest(string_to_array(current_setting(notes || '_batch_' || number), ';')) AS entry,
+                CAST(split_part(entry, ' ', 1) AS bigint) AS own_id;
         -- A transaction with a higher isolation level cannot see the later commits, and must assume one.
-        IF current_setting('transaction_isolation') LIKE 'read %' THEN
-            SELECT array_agg(split_part(entry, ' ', 1)::bigint) INTO old_ids FROM generate_series(0, (noted - 1) / 1000) AS number,
-                unnest(string_to_array(current_setting('ticketrail.outbox_batch_' || number), ';')) AS entry;
-            PERFORM FROM ticketrail_outbox LEFT JOIN unnest(old_ids) AS own_id ON own_id = id
-                WHERE id >= old_ids[1] AND aggregate IS NOT NULL
+        IF current_setting('transaction_isolation') IN ('read committed', 'read uncommitted') THEN
+            PERFORM FROM ticketrail_outbox LEFT JOIN unnest(own_ids) AS own_id ON own_id = id
+                WHERE id >= own_ids[1] AND aggregate IS NOT NULL
                 GROUP BY aggregate HAVING min(own_id) < max(id) FILTER (WHERE own_id IS NULL);
             IF NOT FOUND THEN
                 RETURN NULL;
             END IF;
         END IF;
-        FOR number IN 0 .. (noted - 1) / 1000 LOOP
-            SELECT array_agg(split_part(entry, ' ', 1)::bigint), array_agg(split_part(entry, ' ', 2)::tid),
-                array_agg(nextval('ticketrail_outbox_id')), count(nextval('ticketrail_outbox_renumbered'))
-                INTO old_ids, places, new_ids, changed
-                FROM unnest(string_to_array(current_setting('ticketrail.outbox_batch_' || number), ';')) AS entry;
-            UPDATE ticketrail_outbox SET id = new_ids[array_position(old_ids, id)] WHERE ctid = ANY (places) AND id + 0 = ANY (old_ids);
+        FOR first_at IN 1 .. noted BY 1000 LOOP
+            old_ids := own_ids[first_at : first_at + 999];
+            SELECT array_agg(nextval('ticketrail_outbox_id')), count(nextval('ticketrail_outbox_renumbered')) INTO new_ids, changed
+                FROM unnest(old_ids);
+            UPDATE ticketrail_outbox SET id = new_ids[array_position(old_ids, id)]
+                WHERE ctid = ANY (places[first_at : first_at + 999]) AND id + 0 = ANY (old_ids);
             GET DIAGNOSTICS changed = ROW_COUNT;
             -- A row that the transaction has updated has another ctid.
             IF changed < cardinality(old_ids) THEN

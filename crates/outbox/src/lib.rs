@@ -80,7 +80,12 @@ pub enum Installed {
         /// The number of shards.
         shards: i32,
     },
-    /// They are those of an earlier release, and this role may not upgrade them. They keep working.
+    /// A part of them was missing, and is there again.
+    Repaired {
+        /// The number of shards.
+        shards: i32,
+    },
+    /// They are those of an earlier release, and this role may not upgrade them, or has reached its timeout. They keep working.
     Outdated {
         /// The number of shards.
         shards: i32,

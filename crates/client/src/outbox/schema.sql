@@ -26,7 +26,7 @@ BEGIN
 
     IF installed_in IS NULL THEN
         CREATE TABLE ticketrail_outbox (
-            -- Triggers set these two. The id can change until the commit.
+            -- Triggers set these two. The commit gives a row a new id if another transaction has overtaken it in its aggregate.
             id           bigint      PRIMARY KEY,
             shard        smallint    NOT NULL,
             -- The receiver knows a repeated event by it: it is the header `event-id`.
@@ -113,26 +113,29 @@ BEGIN
     END
     $function$;
 
-    -- Within an aggregate, ids must follow the commits. So a committing transaction locks its aggregates, and draws new ids if others
-    -- have drawn some since. It takes these locks last of all, and in ascending order, so they are never part of a deadlock.
+    -- Within an aggregate, ids must follow the commits. So a committing transaction locks its aggregates, and draws new ids if another
+    -- has committed a higher one for them. It takes these locks last of all, and in ascending order, so they are never part of a deadlock.
     CREATE OR REPLACE FUNCTION ticketrail_outbox_commit() RETURNS trigger LANGUAGE plpgsql
         SECURITY DEFINER SET search_path FROM CURRENT
         -- It finds its rows by their ctid. A scan would make unrelated SERIALIZABLE transactions fail.
         SET enable_seqscan = off SET jit = off
     AS $function$
     DECLARE
-        -- The transaction's settings hold what its rows have noted so far: their number, and the hashes of their aggregates, each as 8 hex
-        -- digits and a comma. Their ids and ctids are in batches of 1,000.
-        noted int := coalesce(nullif(current_setting('ticketrail.outbox_rows', true), ''), '0');
-        hashes text := CASE WHEN noted > 0 THEN current_setting('ticketrail.outbox_hashes') ELSE '' END;
-        batch text := 'ticketrail.outbox_batch_' || noted / 1000;
+        -- The transaction's settings hold what its rows have noted so far. The hashes of their aggregates, each as 8 hex digits and a
+        -- comma, are those of all outboxes in the database, whose locks must have one order.
+        hashes text := coalesce(current_setting('ticketrail.outbox_hashes', true), '');
+        -- The others are of this outbox: the number of rows, and their ids and ctids in batches of 1,000.
+        notes text := 'ticketrail.outbox_' || to_regclass('ticketrail_outbox')::oid;
+        noted int := coalesce(nullif(current_setting(notes || '_rows', true), ''), '0');
+        batch text := notes || '_batch_' || noted / 1000;
         -- The last of those ids, or 0 if they have gaps.
-        last_id bigint := CASE WHEN noted > 0 THEN current_setting('ticketrail.outbox_last_id') END;
+        last_id bigint := CASE WHEN noted > 0 THEN current_setting(notes || '_last_id') END;
         -- PostgreSQL has room for only a few thousand locks. With more aggregates than this, a transaction locks the whole outbox.
         most int := least(current_setting('max_locks_per_transaction')::int * current_setting('max_connections')::int / 4, 4096);
         own text := lpad(to_hex(hashtext(NEW.aggregate)), 8, '0') || ',';
         place tid := NEW.ctid;
         hash int;
+        own_ids bigint[];
         places tid[];
         old_ids bigint[];
         new_ids bigint[];
@@ -157,8 +160,8 @@ BEGIN
                 hashes := set_config('ticketrail.outbox_hashes', hashes || own, true);
             END IF;
             last_id := CASE WHEN noted = 0 OR NEW.id = nullif(last_id, 0) + 1 THEN NEW.id ELSE 0 END;
-            PERFORM set_config('ticketrail.outbox_rows', (noted + 1)::text, true),
-                set_config('ticketrail.outbox_last_id', last_id::text, true),
+            PERFORM set_config(notes || '_rows', (noted + 1)::text, true),
+                set_config(notes || '_last_id', last_id::text, true),
                 set_config(batch, CASE WHEN mod(noted, 1000) = 0 THEN '' ELSE current_setting(batch) || ';' END
                     || NEW.id || ' ' || place, true);
             RETURN NULL;
@@ -167,7 +170,7 @@ BEGIN
         IF noted = 0 THEN
             RETURN NULL;
         END IF;
-        PERFORM set_config('ticketrail.outbox_rows', '0', true);
+        PERFORM set_config(notes || '_rows', '0', true);
         IF octet_length(hashes) > 9 * most THEN
             PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox_commit'));
         ELSE
@@ -179,12 +182,26 @@ BEGIN
         IF last_id = pg_sequence_last_value('ticketrail_outbox_id') THEN
             RETURN NULL;
         END IF;
-        FOR number IN 0 .. (noted - 1) / 1000 LOOP
-            SELECT array_agg(split_part(entry, ' ', 1)::bigint), array_agg(split_part(entry, ' ', 2)::tid),
-                array_agg(nextval('ticketrail_outbox_id')), count(nextval('ticketrail_outbox_renumbered'))
-                INTO old_ids, places, new_ids, changed
-                FROM unnest(string_to_array(current_setting('ticketrail.outbox_batch_' || number), ';')) AS entry;
-            UPDATE ticketrail_outbox SET id = new_ids[array_position(old_ids, id)] WHERE ctid = ANY (places) AND id + 0 = ANY (old_ids);
+        -- A row that another insert's trigger or function has written is noted before that insert's own.
+        SELECT array_agg(own_id ORDER BY own_id), array_agg(split_part(entry, ' ', 2)::tid ORDER BY own_id) INTO own_ids, places
+            FROM generate_series(0, (noted - 1) / 1000) AS number,
+                unnest(string_to_array(current_setting(notes || '_batch_' || number), ';')) AS entry,
+                CAST(split_part(entry, ' ', 1) AS bigint) AS own_id;
+        -- A transaction with a higher isolation level cannot see the later commits, and must assume one.
+        IF current_setting('transaction_isolation') IN ('read committed', 'read uncommitted') THEN
+            PERFORM FROM ticketrail_outbox LEFT JOIN unnest(own_ids) AS own_id ON own_id = id
+                WHERE id >= own_ids[1] AND aggregate IS NOT NULL
+                GROUP BY aggregate HAVING min(own_id) < max(id) FILTER (WHERE own_id IS NULL);
+            IF NOT FOUND THEN
+                RETURN NULL;
+            END IF;
+        END IF;
+        FOR first_at IN 1 .. noted BY 1000 LOOP
+            old_ids := own_ids[first_at : first_at + 999];
+            SELECT array_agg(nextval('ticketrail_outbox_id')), count(nextval('ticketrail_outbox_renumbered')) INTO new_ids, changed
+                FROM unnest(old_ids);
+            UPDATE ticketrail_outbox SET id = new_ids[array_position(old_ids, id)]
+                WHERE ctid = ANY (places[first_at : first_at + 999]) AND id + 0 = ANY (old_ids);
             GET DIAGNOSTICS changed = ROW_COUNT;
             -- A row that the transaction has updated has another ctid.
             IF changed < cardinality(old_ids) THEN
@@ -212,11 +229,12 @@ BEGIN
     END;
 
     PERFORM set_config('search_path', callers_path, true);
-EXCEPTION WHEN insufficient_privilege OR read_only_sql_transaction THEN
-    IF installed_in IS NULL THEN
+EXCEPTION WHEN insufficient_privilege OR read_only_sql_transaction OR lock_not_available OR query_canceled OR deadlock_detected THEN
+    IF num_nulls(to_regclass('ticketrail_outbox'), to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_home')) > 0 THEN
         RAISE;
     END IF;
     -- The outbox of an earlier release still works.
-    RAISE WARNING USING MESSAGE = 'ticketrail_outbox is not upgraded: ' || SQLERRM, HINT = 'Run `rail outbox install` as its owner.';
+    RAISE WARNING USING MESSAGE = 'ticketrail_outbox is not upgraded: ' || SQLERRM,
+        HINT = 'Run `rail outbox install` as its owner, without a timeout.';
 END
 $install$;

@@ -47,11 +47,63 @@ async fn a_handler_has_the_level_and_the_timeout_that_were_chosen() {
         (inbox().isolation(IsolationLevel::ReadCommitted), "", "ack", "read committed"),
         (inbox(), "SET TRANSACTION ISOLATION LEVEL READ COMMITTED", "retry 25001", ""),
         (inbox(), "SELECT pg_sleep(30)", "retry 57014", ""),
+        (inbox().isolation(IsolationLevel::RepeatableRead), "LOCK TABLE ticketrail_outbox", "retry 25001", ""),
+        (inbox().isolation(IsolationLevel::RepeatableRead), "TRUNCATE ticketrail_outbox", "ack", "repeatable read"),
+        (
+            inbox().isolation(IsolationLevel::RepeatableRead),
+            "CREATE INDEX ON ticketrail_outbox (type)",
+            "ack",
+            "repeatable read",
+        ),
+        (inbox(), "LOCK TABLE ticketrail_outbox", "ack", "serializable"),
         (inbox(), always_conflicts, "retry 40001", ""),
     ] {
         assert_eq!(handled(inbox, sql).await, (verdict.to_owned(), level.to_owned()), "{sql}");
         db.batch_execute("DELETE FROM ticketrail_inbox").await.expect("deleted");
     }
+}
+
+#[tokio::test]
+async fn a_handler_that_changes_its_path_leaves_each_marker_in_the_same_inbox() {
+    let (database, db) = installed().await;
+    let tenant = format!("CREATE SCHEMA tenant; SET search_path = tenant; {} RESET ALL", PostgresInbox::SCHEMA);
+    db.batch_execute(&tenant).await.expect("a second inbox");
+    // One connection serves all messages.
+    let inbox = PostgresInbox::connect(&database.config()).expect("an inbox");
+    for sql in ["SET LOCAL search_path = tenant", "SET search_path = tenant", "RESET ALL; SET search_path = tenant", ""]
+    {
+        assert_eq!(handled(inbox.clone(), sql).await.0, "ack", "{sql}");
+        let own = db.execute("DELETE FROM public.ticketrail_inbox WHERE state = 'done'", &[]).await.expect("deleted");
+        let strays = db.execute("DELETE FROM tenant.ticketrail_inbox", &[]).await.expect("deleted");
+        assert_eq!((own, strays), (1, 0), "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn an_install_hides_no_inbox_and_leaves_tables_that_are_in_use_as_they_are() {
+    let (database, mut db) = installed().await;
+    let old = "DROP INDEX ticketrail_inbox_age; DROP TRIGGER ticketrail_outbox_order ON ticketrail_outbox";
+    db.batch_execute(&format!("{old}; CREATE SCHEMA app; SET search_path = app, public")).await.expect("older tables");
+    let writer = database.connect().await;
+    writer.batch_execute("BEGIN; DELETE FROM ticketrail_inbox; DELETE FROM ticketrail_outbox").await.expect("locks");
+    for timeout in ["lock_timeout", "statement_timeout"] {
+        db.batch_execute(&format!("SET {timeout} = '500ms'")).await.expect("a timeout");
+        outbox::install(&mut db).await.expect(timeout);
+        db.batch_execute(&format!("RESET {timeout}")).await.expect("no timeout");
+    }
+    writer.batch_execute("COMMIT").await.expect("committed");
+    outbox::install(&mut db).await.expect("upgraded");
+    let parts = "SELECT relnamespace::regnamespace::text FROM pg_class WHERE relname IN ('ticketrail_inbox', 'ticketrail_inbox_age')";
+    let schemas: Vec<String> = db.query(parts, &[]).await.expect("parts").iter().map(|row| row.get(0)).collect();
+    assert_eq!(schemas, ["public"; 2]);
+
+    let interrupted = "UPDATE pg_index SET indisvalid = false WHERE indexrelid = 'ticketrail_inbox_age'::regclass";
+    db.batch_execute(&format!("{interrupted}; {}", PostgresInbox::SCHEMA)).await.expect("rebuilt");
+    assert!(db.query("SELECT FROM pg_index WHERE NOT indisvalid", &[]).await.expect("indexes").is_empty());
+
+    let other = "CREATE ROLE billing; GRANT ALL ON SCHEMA app TO billing; SET ROLE billing";
+    db.batch_execute(&format!("{other}; {}", PostgresInbox::SCHEMA)).await.expect("another service's inbox");
+    db.batch_execute("DELETE FROM app.ticketrail_inbox").await.expect("its own");
 }
 
 #[tokio::test]
@@ -85,4 +137,12 @@ async fn the_outbox_is_in_the_transaction_that_it_is_given_or_refuses() {
 
     let rows = db.query_one("SELECT count(*) FROM ticketrail_outbox", &[]).await.expect("a count");
     assert_eq!(rows.get::<_, i64>(0), 1);
+}
+
+/// Users' migrations hand these to drivers, which take such characters for placeholders.
+#[test]
+fn the_schemas_have_no_placeholder() {
+    for schema in [outbox::SCHEMA, PostgresInbox::SCHEMA] {
+        assert!(!schema.contains(['%', '?']), "{schema}");
+    }
 }

@@ -1,5 +1,6 @@
 //! Values on their way through a step: as its input, as an earlier step's output, and as its own.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
@@ -52,4 +53,10 @@ async fn the_declared_type_decides() {
         assert_eq!(found, format!("[{expected},{expected}]"));
     }
     assert_eq!([round_trip::<u64>("19.99").await, round_trip::<u64>(wide).await], ["reject DECODE"; 2]);
+}
+
+#[test]
+fn a_map_whose_keys_json_cannot_hold_is_refused() {
+    let refused = Output::json(&BTreeMap::from([((1, 2), "a route")])).map(drop).expect_err("no JSON");
+    assert!(refused.to_string().contains("key must be a string"), "{refused}");
 }

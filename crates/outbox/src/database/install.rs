@@ -15,7 +15,7 @@ impl Database {
             Err(Error::NotInstalled) => true,
             Err(error) => return Err(error),
         };
-        let was_current = is_current(&transaction).await?;
+        let (was_current, had_parts) = (is_current(&transaction).await?, parts(&transaction).await?);
         // An upgrade waits for the transactions that write to the table.
         transaction.be_patient();
         transaction.run(schema).await?;
@@ -28,6 +28,9 @@ impl Database {
         let done = match (is_new, wanted) {
             (true, _) => Installed::New,
             (false, Some(_)) => Installed::Divided { before: found },
+            (false, None) if was_current && parts(&transaction).await? > had_parts => {
+                Installed::Repaired { shards: found }
+            }
             (false, None) if was_current => Installed::Already { shards: found },
             (false, None) if is_current(&transaction).await? => Installed::Upgraded { shards: found },
             (false, None) => Installed::Outdated { shards: found },
@@ -46,6 +49,13 @@ impl Database {
 async fn is_current(transaction: &Transaction<'_>) -> Result<bool, Error> {
     let sql = "SELECT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox') \
                AND tgname = 'ticketrail_outbox_order')";
+    Ok(transaction.one(sql, &[]).await?.try_get(0)?)
+}
+
+/// How many tables, indexes, sequences, functions and triggers the outboxes of the database have.
+async fn parts(transaction: &Transaction<'_>) -> Result<i64, Error> {
+    let sql = "SELECT count(*) FROM (SELECT relname FROM pg_class UNION ALL SELECT proname FROM pg_proc \
+               UNION ALL SELECT tgname FROM pg_trigger) AS parts WHERE starts_with(relname, 'ticketrail_outbox')";
     Ok(transaction.one(sql, &[]).await?.try_get(0)?)
 }
 

@@ -49,6 +49,43 @@ async fn rows_follow_the_commits_and_keep_their_order_within_a_transaction() {
 }
 
 #[tokio::test]
+async fn a_row_keeps_its_id_unless_it_is_overtaken_in_its_aggregate() {
+    let (_database, [first, second, look]) = open().await;
+    run(&first, &["BEGIN;", &send("'a'", "1")].concat()).await;
+    run(&second, &[send("'b'", "2"), send("NULL", "3")].concat()).await;
+    run(&first, &[&send("'b'", "4"), &send("NULL", "5"), "COMMIT"].concat()).await;
+    assert_eq!(count(&look, "SELECT count(*) FROM ticketrail_outbox WHERE body = id::text").await, 5);
+    for level in ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"] {
+        run(&look, "DELETE FROM ticketrail_outbox").await;
+        run(&first, &format!("BEGIN ISOLATION LEVEL {level}; {}", send("'a'", "late"))).await;
+        run(&second, &send("'a'", "early")).await;
+        run(&first, "COMMIT").await;
+        assert_eq!(bodies(&look).await, "early late", "{level}");
+    }
+}
+
+#[tokio::test]
+async fn nested_inserts_and_a_second_outbox_keep_the_order() {
+    let (_database, [first, second, look]) = open().await;
+    let schema = ticketrail_client::outbox::SCHEMA;
+    run(&look, &format!("CREATE SCHEMA billing; SET search_path = billing; {schema} RESET search_path")).await;
+    let billed = |body| send("'a'", body).replace("INTO ", "INTO billing.");
+    run(&look, &format!("CREATE FUNCTION ship() RETURNS void LANGUAGE sql AS $$ {} $$", send("'a'", "shipped"))).await;
+    let paid = send("'a'", "paid").replace(';', " RETURNING id");
+    for level in ["READ COMMITTED", "REPEATABLE READ"] {
+        run(&look, "DELETE FROM ticketrail_outbox; DELETE FROM billing.ticketrail_outbox").await;
+        run(&first, &format!("BEGIN ISOLATION LEVEL {level}; WITH row AS ({paid}) SELECT ship() FROM row")).await;
+        run(&first, &billed("late")).await;
+        run(&second, &[send("'a'", "created"), billed("early")].concat()).await;
+        run(&first, "COMMIT").await;
+        assert_eq!(bodies(&look).await, "created paid shipped", "{level}");
+        run(&look, "SET search_path = billing").await;
+        assert_eq!(bodies(&look).await, "early late", "{level}");
+        run(&look, "RESET search_path").await;
+    }
+}
+
+#[tokio::test]
 async fn a_commit_waits_only_for_one_of_the_same_aggregate() {
     let (_database, [first, second, look]) = open().await;
     // A cursor `WITH HOLD` runs its query after all deferred triggers, so the first commit stops there.

@@ -58,7 +58,8 @@ async fn each_part_that_is_dropped_comes_back() {
         "TRIGGER ticketrail_outbox_defer ON ticketrail_outbox",
     ] {
         shop.change(&format!("DROP {part}")).await;
-        install(&shop, &[]);
+        let said = install(&shop, &[]);
+        assert!(!said.contains("already exists"), "{part}: {said}");
         assert_eq!(shop.number(parts).await, all, "{part}");
         shop.look.execute(ROW, &[&"orders", &"o-1", &part]).await.expect(part);
     }

@@ -7,12 +7,12 @@ DECLARE
     has_other_path boolean := current_setting('search_path') IS DISTINCT FROM old_path;
     has_other_role boolean := current_setting('role') <> old_role;
 BEGIN
-    -- The inbox's statements have taken the snapshot, so what the handler reads under such a lock may be stale. A table that it has
-    -- created or truncated is locked too.
+    -- The inbox's statements have taken the snapshot, so what the handler reads under such a lock may be stale. But one that has
+    -- created or truncated something has such locks for that.
     IF current_setting('transaction_isolation') = 'repeatable read' THEN
         PERFORM FROM pg_locks JOIN pg_class ON pg_class.oid = relation
             WHERE pid = pg_backend_pid() AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
-            AND relkind IN ('r', 'p') AND relpersistence <> 't' AND age(pg_class.xmin) > 0;
+            HAVING bool_or(relkind IN ('r', 'p') AND relpersistence <> 't') AND bool_and(age(pg_class.xmin) > 0 OR relpersistence = 't');
         IF FOUND THEN
             RAISE active_sql_transaction USING MESSAGE = 'expected no LOCK TABLE in a handler at REPEATABLE READ, whose snapshot is '
                 'older than the lock; use READ COMMITTED or SERIALIZABLE';
@@ -24,7 +24,7 @@ BEGIN
     END IF;
     -- A default comes back for the session, since the handler may have changed that. Any other value may have been a local one.
     IF has_other_role THEN
-        PERFORM set_config('role', old_role, old_role <> 'none');
+        PERFORM set_config('role', old_role, old_role <> set_config('role', NULL, true));
     END IF;
     IF has_other_path THEN
         PERFORM set_config('search_path', old_path, coalesce(old_path <> set_config('search_path', NULL, true), false));

@@ -50,11 +50,7 @@ const CLOSE_GUARD: &str = "CLOSE ticketrail_guard";
 /// A handler may set another search path or role. Its deferred checks run under those, and then the inbox gets its own back.
 const SAVE_SETTINGS: &str = "SELECT set_config('ticketrail.search_path', current_setting('search_path'), true), \
     set_config('ticketrail.role', current_setting('role'), true)";
-const RESTORE_SETTINGS: &str = "DO $$ BEGIN IF (current_setting('search_path'), current_setting('role')) <> \
-    (nullif(current_setting('ticketrail.search_path'), ''), nullif(current_setting('ticketrail.role'), '')) \
-    THEN SET CONSTRAINTS ALL IMMEDIATE; \
-    PERFORM set_config('role', current_setting('ticketrail.role'), true), \
-    set_config('search_path', current_setting('ticketrail.search_path'), true); END IF; END $$";
+const AFTER_HANDLER: &str = include_str!("after-handler.sql");
 
 tokio::task_local! {
     /// Set while a handler runs in the inbox's transaction.
@@ -320,7 +316,7 @@ impl Transaction {
             }
             handled => handled?,
         };
-        let close = [CLOSE_GUARD, RESTORE_SETTINGS].join("; ");
+        let close = [CLOSE_GUARD, AFTER_HANDLER].join("; ");
         let Err(error) = self.within(SILENCE, self.batch_execute(&close)).await.map_err(contract::inbox_failed)? else {
             return Ok(output);
         };
@@ -329,7 +325,7 @@ impl Transaction {
                 "ROLLED_BACK",
                 "expected a handler that leaves its transaction open, but it has ended it; use a savepoint",
             ),
-            // One of the handler's deferred checks.
+            // One of the handler's deferred checks, or a lock that came too late.
             Some(code) if *code != SqlState::IN_FAILED_SQL_TRANSACTION && !is_outage(code.code()) => error.into(),
             Some(_) | None => contract::inbox_failed(self.failed(error)),
         })

@@ -4,14 +4,16 @@
 DO $install$
 DECLARE
     callers_timeout text := current_setting('lock_timeout');
+    age_index regclass;
+    is_valid boolean;
 BEGIN
     -- Two programs that do this at one time do it one after the other.
     PERFORM pg_advisory_xact_lock(hashtext('ticketrail_inbox'));
     -- Opening a table makes this session see what the other one has created.
     PERFORM FROM pg_trigger LIMIT 1;
     -- `IF NOT EXISTS` alone needs the right to create tables, and for an index it waits for all running handlers. It would also
-    -- hide an inbox that is later in the search path.
-    IF to_regclass('ticketrail_inbox') IS NULL THEN
+    -- hide an inbox that is later in the search path. One that this role may not write to is another service's.
+    IF has_table_privilege(to_regclass('ticketrail_inbox'), 'INSERT') IS NOT TRUE THEN
         CREATE TABLE IF NOT EXISTS ticketrail_inbox (
             -- Of a step: NAMESPACE|DEFINITION|STEP|do|ID. That of a processed marker begins with `|`.
             key text PRIMARY KEY,
@@ -29,11 +31,15 @@ BEGIN
             changed_at timestamptz NOT NULL DEFAULT now()
         );
     END IF;
-    PERFORM FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid
+    SELECT indexrelid, indisvalid INTO age_index, is_valid FROM pg_index JOIN pg_class ON pg_class.oid = indexrelid
         WHERE indrelid = to_regclass('ticketrail_inbox') AND relname = 'ticketrail_inbox_age';
-    IF NOT FOUND THEN
+    IF is_valid IS NOT TRUE THEN
         -- Other handlers queue behind this lock, so a long one is not waited for. The next install tries again.
         PERFORM set_config('lock_timeout', '2s', true) WHERE callers_timeout = '0';
+        -- A concurrent build was interrupted.
+        IF NOT is_valid THEN
+            EXECUTE 'DROP INDEX ' || age_index;
+        END IF;
         -- For pruning. Markers and the records of sagas are kept for different times.
         CREATE INDEX ticketrail_inbox_age ON ticketrail_inbox (starts_with(key, '|'), changed_at);
         PERFORM set_config('lock_timeout', callers_timeout, true);
