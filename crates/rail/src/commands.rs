@@ -14,7 +14,6 @@ pub(crate) mod dev;
 pub(crate) mod dlq;
 pub(crate) mod find;
 pub(crate) mod login;
-pub(crate) mod msg;
 pub(crate) mod namespace;
 pub(crate) mod outbox;
 pub(crate) mod queue;
@@ -28,4 +27,5 @@ pub(crate) mod singleton;
 pub(crate) mod token;
 pub(crate) mod top;
 pub(crate) mod topic;
-pub(crate) mod work;
+
+pub(crate) use ticketrail_cli::{msg, work};

@@ -10,9 +10,9 @@ use ticketrail_client::saga::{Definition, Events, Review, Step};
 use ticketrail_input::Mistake;
 use ticketrail_input::document::{Entry, Node, Plain, Value, unknown_key};
 
-use crate::input::yaml;
 use crate::parse;
 use crate::settings::precision;
+use crate::yaml;
 
 /// A definition, and where each of its fields stands in the file.
 #[derive(Debug, Clone, PartialEq)]

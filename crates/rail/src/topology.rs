@@ -29,12 +29,12 @@ use self::sagas::Sagas;
 use self::schedules::{ScheduleTable, Schedules};
 use self::topics::{FoundTopic, Topics};
 use self::workflows::Workflows;
-use crate::input::yaml;
 use crate::saga_file::SagaFile;
 use crate::settings::rule::{RuleTable, Rules};
 use crate::settings::table::{QueueTable, Table};
 use crate::settings::{self, SETTINGS, precision};
 use crate::view::queue::dead_letter_queue;
+use crate::yaml;
 
 /// The format of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,12 +3,10 @@
 
 pub(crate) mod audit;
 pub(crate) mod dead_letter;
-pub(crate) mod delivery;
 pub(crate) mod dependency;
 pub(crate) mod find;
 pub(crate) mod kept;
 pub(crate) mod key;
-pub(crate) mod message;
 pub(crate) mod outbox;
 pub(crate) mod queue;
 pub(crate) mod queue_workers;
@@ -23,9 +21,4 @@ pub(crate) mod schedule;
 pub(crate) mod singleton;
 pub(crate) mod topic;
 
-use crate::output::short;
-
-/// Milliseconds as text for people; `-` if there is no value.
-fn ms(value: Option<u64>) -> String {
-    value.map_or_else(|| "-".to_owned(), |value| short(std::time::Duration::from_millis(value)))
-}
+pub(crate) use ticketrail_cli::view::{hold, message, ms};

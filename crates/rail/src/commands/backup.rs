@@ -105,9 +105,9 @@ pub(crate) async fn run(args: BackupArgs, format: Format) -> Result<Exit, Failur
         #[cfg(feature = "server")]
         Verb::Verify { dir, access, records } => {
             let checked = checked::check(&dir, access).await?;
-            let saved = ticketrail_server::backup::SavedCluster::open(&checked.state)?;
+            let saved = ticketrail_server::backup::SavedCluster::open(&checked.state).map_err(restore::of_backup)?;
             if records {
-                saved.check_records()?;
+                saved.check_records().map_err(restore::of_backup)?;
             }
             let contents = restore::contents(&checked.manifest, &dir, &saved)?;
             told_whole(format, &dir, &checked.manifest, Some(contents))

@@ -15,7 +15,8 @@ use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Format, millis, short};
 use crate::parse;
-use crate::view::queue::{keys_text, limit_text, rate_text};
+use crate::view::hold::{keys_text, limit_text};
+use crate::view::queue::rate_text;
 use crate::view::queue_workers::no_worker_text;
 
 #[derive(Debug, Args)]

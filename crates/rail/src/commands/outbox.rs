@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Subcommand};
 use ticketrail_client::{RetryPolicy, stop_signal};
-use ticketrail_outbox::{Error, Installed, Outbox, schema, variable};
+use ticketrail_outbox::{Installed, Outbox, schema, variable};
 
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
@@ -140,9 +140,10 @@ pub(crate) async fn run(args: OutboxArgs, format: Format) -> Result<Exit, Failur
                     format!("table ticketrail_outbox already exists, with shards: {shards}")
                 }
                 Installed::Upgraded { shards } => format!("table ticketrail_outbox is upgraded, with shards: {shards}"),
+                Installed::Repaired { shards } => format!("table ticketrail_outbox is repaired, with shards: {shards}"),
                 Installed::Outdated { shards } => format!(
                     "warning: table ticketrail_outbox, with shards: {shards}, is that of an earlier release, and this role may not \
-                     upgrade it; run this command as its owner"
+                     upgrade it, or has reached its timeout; run this command as its owner, without a timeout"
                 ),
                 Installed::Divided { before } => {
                     let now = shards.unwrap_or(1);
@@ -221,21 +222,4 @@ pub(crate) fn without_password(mut error: clap::Error) -> clap::Error {
 /// A line of the relay's log.
 pub(super) fn log(text: &str) {
     output::say(format!("{} {text}", timestamp(clock::wall())));
-}
-
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        let what = error.to_string();
-        match error {
-            Error::Client(error) => error.into(),
-            Error::Database(_) | Error::Silence { .. } => Failure::plain(Exit::Unavailable, what),
-            Error::NotInstalled => Failure::plain(Exit::NotFound, what),
-            Error::Denied { .. } => Failure::plain(Exit::Denied, what),
-            Error::Config { .. } => Failure::plain(Exit::Usage, what),
-            Error::Foreign { .. } | Error::Elsewhere { .. } | Error::AtWork { .. } | Error::Shards { .. } => {
-                Failure::plain(Exit::Conflict, what)
-            }
-            Error::ForeignNote { .. } => Failure::new(Exit::Conflict, what, "give another name with --singleton"),
-        }
-    }
 }

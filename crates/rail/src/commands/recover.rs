@@ -163,26 +163,24 @@ impl Card for RecoveredCard {
     }
 }
 
-impl From<RecoverError> for Failure {
-    fn from(error: RecoverError) -> Self {
-        let what = error.to_string();
-        match error {
-            RecoverError::NotFound { .. } => {
-                Failure::new(Exit::NotFound, what, "name the directory that the node was started with: --data-dir DIR")
-            }
-            RecoverError::InUse(_) => Failure::new(
-                Exit::Conflict,
-                what,
-                "check with `rail cluster status` whether a majority is alive; only if it is permanently lost, stop this node \
-                 and try again",
-            ),
-            RecoverError::Failed(_) => Failure { exit: Exit::Failed, what, next: None, said: None },
+fn of_recovery(error: RecoverError) -> Failure {
+    let what = error.to_string();
+    match error {
+        RecoverError::NotFound { .. } => {
+            Failure::new(Exit::NotFound, what, "name the directory that the node was started with: --data-dir DIR")
         }
+        RecoverError::InUse(_) => Failure::new(
+            Exit::Conflict,
+            what,
+            "check with `rail cluster status` whether a majority is alive; only if it is permanently lost, stop this node \
+                 and try again",
+        ),
+        RecoverError::Failed(_) => Failure { exit: Exit::Failed, what, next: None, said: None },
     }
 }
 
 pub(crate) fn run(args: RecoverArgs, format: Format) -> Result<Exit, Failure> {
-    let node = StoppedNode::open(&args.data_dir)?;
+    let node = StoppedNode::open(&args.data_dir).map_err(of_recovery)?;
     let survey = node.survey();
     let card = DiskCard::new(&survey);
     if args.inspect {
@@ -221,7 +219,8 @@ pub(crate) fn run(args: RecoverArgs, format: Format) -> Result<Exit, Failure> {
         Some(now) => node.at_time(now),
         None => node,
     };
-    let recovered = if args.accept_replay { node.recover_unchecked()? } else { node.recover()? };
+    let recovered = if args.accept_replay { node.recover_unchecked() } else { node.recover() };
+    let recovered = recovered.map_err(of_recovery)?;
     let Survey { cluster_id: recovered_from, node, .. } = survey;
     output::say(format!(
         "node {node} is the only voter now. Start it, and wait until it serves; then start the others with empty data directories"

@@ -7,8 +7,8 @@ use serde::{Deserialize, Deserializer, de};
 use ticketrail_input::Mistake;
 use ticketrail_input::document::{Content, Node, Value};
 
-use crate::input::yaml;
 use crate::parse;
+use crate::yaml;
 
 /// Rounds up to a millisecond.
 pub(crate) fn whole_millis(duration: Duration) -> Duration {

@@ -7,7 +7,7 @@ use ticketrail_client::command_line::{command, in_namespace, option};
 use ticketrail_client::saga::SagaDetails;
 use ticketrail_client::{FinishedMessage, First, FoundMessage, Listed, MessageState};
 
-use super::queue::HeldByView;
+use super::hold::HeldByView;
 use super::saga_step::{StepLine, current_step, last_failure};
 use super::saga_waits::said;
 use crate::output::{Row, cut, timestamp};

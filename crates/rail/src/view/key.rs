@@ -4,31 +4,11 @@ use std::time::SystemTime;
 
 use serde::Serialize;
 use ticketrail_client::command_line::key_text;
-use ticketrail_client::{KeyHold, KeyInfo, KeyRule, KeyStats};
+use ticketrail_client::{KeyInfo, KeyRule, KeyStats};
 
+use super::hold::{HoldView, hold_text};
 use super::ms;
 use crate::output::{Card, Row, millis, timestamp};
-
-/// What is true of a held key, such as `is paused`.
-pub(super) fn hold_text(hold: &KeyHold) -> String {
-    let until = hold.more_at.map(|at| format!(" until {}", timestamp(at))).unwrap_or_default();
-    format!("{}{until}", hold.reason.text())
-}
-
-/// What holds a key.
-#[derive(Debug, Serialize)]
-pub(super) struct HoldView {
-    key: String,
-    /// `paused`, `max_leased`, `rate` or `other`.
-    reason: &'static str,
-    more_at: Option<String>,
-}
-
-impl HoldView {
-    pub(super) fn new(hold: &KeyHold) -> Self {
-        Self { key: hold.key.clone(), reason: hold.reason.as_str(), more_at: hold.more_at.map(timestamp) }
-    }
-}
 
 /// The keys of a queue, summed up.
 #[derive(Debug, Serialize)]

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use ticketrail_client::saga::{Item, SagaDetails, StepDetails, StepState};
 
-use super::key::HoldView;
+use super::hold::HoldView;
 use super::message::{FailureView, LeaseView};
 use super::saga_waits::{failure, failures, progress};
 use crate::output::{Row, cut, millis, timestamp};

@@ -49,6 +49,7 @@ const RULES: &[Rule] = &[
             "crates/outbox/src/relay.rs",
             "crates/console/src/clock.rs",
             "crates/rail/",
+            "crates/cli/",
             "crates/quickcart/",
             "crates/demo/",
             "crates/xtask/",

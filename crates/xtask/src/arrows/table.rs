@@ -162,8 +162,16 @@ pub(super) const CRATES: &[Row] = &[
         never_reaches: &["ticketrail-core", "librocksdb-sys", "openraft", "clap"],
     },
     Row {
+        package: "ticketrail-cli",
+        uses: &["ticketrail-client", "ticketrail-archive", "ticketrail-oidc", "ticketrail-outbox", "ticketrail-input"],
+        outside: None,
+        outside_in_tests: &[],
+        never_reaches: &["ticketrail-core", "librocksdb-sys", "openraft"],
+    },
+    Row {
         package: "ticketrail",
         uses: &[
+            "ticketrail-cli",
             "ticketrail-server",
             "ticketrail-client",
             "ticketrail-archive",
@@ -426,7 +434,14 @@ pub(super) const ONLY: &[(&str, &[&str])] = &[
     ("opentelemetry-proto", &["ticketrail-server"]),
     (
         "clap",
-        &["ticketrail", "ticketrail-quickcart", "ticketrail-disk", "ticketrail-history", "ticketrail-conformance"],
+        &[
+            "ticketrail",
+            "ticketrail-cli",
+            "ticketrail-quickcart",
+            "ticketrail-disk",
+            "ticketrail-history",
+            "ticketrail-conformance",
+        ],
     ),
     ("clap_complete", &["ticketrail"]),
     ("cargo_metadata", &["ticketrail-xtask"]),

@@ -13,7 +13,7 @@ use ticketrail_server::backup::{PauseAll, RestoreOptions, check_clock};
 use ticketrail_server::standby::{Finished, Purpose, Standby};
 
 use super::{Place, metrics, time, unix_ms, wall_time};
-use crate::commands::backup::restore::marked;
+use crate::commands::backup::restore::{marked, of_backup};
 use crate::commands::outbox::log;
 use crate::confirm::Sure;
 use crate::exit::{Exit, Failure};
@@ -152,7 +152,7 @@ pub(super) async fn restore(args: RestoreArgs, format: Format) -> Result<Exit, F
     let (catalog, until_ms) = (archive.catalog().await?, args.until.map(unix_ms));
     catalog.problems().iter().for_each(|problem| output::say(format!("warning: {problem}")));
     let base = catalog.choose(until_ms, args.base.as_deref())?;
-    check_clock(args.now, wall_time(base.time_ms))?;
+    check_clock(args.now, wall_time(base.time_ms)).map_err(of_backup)?;
     let mut standby = open(&args.data_dir, Purpose::Restore)?;
     output::say(format!("restores from the base {}, of {} bytes", base.name, base.bytes));
     let replayed = async {

@@ -64,18 +64,14 @@ pub(crate) fn marked(count: u64, data_dir: &Path) -> String {
     if count == 0 { count.to_string() } else { format!("{count}, listed in {}", data_dir.join(MARKED_SAGAS).display()) }
 }
 
-impl From<BackupError> for Failure {
-    fn from(error: BackupError) -> Self {
-        let what = error.to_string();
-        match error {
-            BackupError::Unreadable(_) => Failure::new(
-                Exit::Failed,
-                what,
-                "take another backup, or read it with the version of rail that made it",
-            ),
-            BackupError::Taken(_) => Failure::new(Exit::Conflict, what, "name a new directory with --data-dir"),
-            BackupError::Failed(_) => Failure::plain(Exit::Failed, what),
+pub(crate) fn of_backup(error: BackupError) -> Failure {
+    let what = error.to_string();
+    match error {
+        BackupError::Unreadable(_) => {
+            Failure::new(Exit::Failed, what, "take another backup, or read it with the version of rail that made it")
         }
+        BackupError::Taken(_) => Failure::new(Exit::Conflict, what, "name a new directory with --data-dir"),
+        BackupError::Failed(_) => Failure::plain(Exit::Failed, what),
     }
 }
 
@@ -83,7 +79,8 @@ pub(super) async fn run(args: RestoreArgs, format: Format) -> Result<Exit, Failu
     let RestoreArgs { dir, access, data_dir, paused, now } = args;
     let checked = checked::check(&dir, access).await?;
     let manifest = &checked.manifest;
-    let Contents { queues, messages } = contents(manifest, &dir, &SavedCluster::open(&checked.state)?)?;
+    let Contents { queues, messages } =
+        contents(manifest, &dir, &SavedCluster::open(&checked.state).map_err(of_backup)?)?;
     let files: Vec<_> =
         manifest.files.iter().map(|file| SavedFile { name: file.name.clone(), size: file.size }).collect();
     let pause = paused.then(|| PauseAll {
@@ -92,7 +89,7 @@ pub(super) async fn run(args: RestoreArgs, format: Format) -> Result<Exit, Failu
     });
     let mut options = RestoreOptions::default();
     (options.pause, options.now) = (pause, now);
-    let restored = backup::restore_with(&checked.state, &files, &data_dir, &options)?;
+    let restored = backup::restore_with(&checked.state, &files, &data_dir, &options).map_err(of_backup)?;
     output::say(
         "start a node with this data directory, and wait until it serves; then start the others with empty data directories",
     );
@@ -112,7 +109,7 @@ pub(super) async fn run(args: RestoreArgs, format: Format) -> Result<Exit, Failu
 
 /// What the state holds, if it is the one that the manifest describes.
 pub(super) fn contents(manifest: &Manifest, dir: &Path, saved: &SavedCluster) -> Result<Contents, Failure> {
-    let found = saved.contents()?;
+    let found = saved.contents().map_err(of_backup)?;
     let last = found.last.map(|last| (last.term, last.index));
     if last != Some((manifest.term, manifest.index)) {
         let what = format!(

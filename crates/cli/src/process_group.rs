@@ -8,8 +8,8 @@
 //! - [`guard`]: ends the groups if `rail` cannot; [`signals`]: the signals that ask `rail` to stop.
 
 mod children;
-pub(crate) mod gate;
-pub(crate) mod guard;
+pub mod gate;
+pub mod guard;
 mod signals;
 
 use std::pin::pin;
@@ -24,9 +24,9 @@ use nix::unistd::Pid;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 
-pub(crate) use self::children::Children;
+pub use self::children::Children;
 use self::guard::{Guard, Orders};
-pub(crate) use self::signals::Signals;
+pub use self::signals::Signals;
 use crate::output;
 
 /// How often the lease of a running command is looked at. The shortest lease leaves 230 ms between SIGTERM and SIGKILL.
@@ -45,18 +45,18 @@ const GRACE_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
 
 /// When a group gets its signals.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Timing {
+pub struct Timing {
     /// The time from a stop until SIGKILL.
-    pub(crate) grace: Duration,
+    pub grace: Duration,
     /// SIGTERM is sent when less than this is left of the lease.
-    pub(crate) term_within: Duration,
+    pub term_within: Duration,
     /// SIGKILL is sent when less than this is left.
-    pub(crate) kill_within: Duration,
+    pub kill_within: Duration,
 }
 
 /// Why a command was ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub enum Cause {
     /// It was asked to stop.
     Stop,
     /// Its lease was lost, or about to run out.
@@ -65,15 +65,15 @@ pub(crate) enum Cause {
 
 /// How a command has ended. No process of its group is left.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Ended {
+pub struct Ended {
     /// That of the group's leader.
-    pub(crate) status: ExitStatus,
+    pub status: ExitStatus,
     /// `None`: the leader has ended by itself.
-    pub(crate) cause: Option<Cause>,
+    pub cause: Option<Cause>,
 }
 
 /// The process group of a command. If this is dropped before the group is gone, it is killed.
-pub(crate) struct Group {
+pub struct Group {
     id: Pid,
     exit: oneshot::Receiver<ExitStatus>,
     guard: Arc<Guard>,
@@ -140,7 +140,7 @@ impl Group {
     ///
     /// Each signal of `stops` goes on to the group. If it is not SIGTERM, that follows after half of the grace period, or when
     /// the leader has ended: a shell starts its background jobs with SIGINT and SIGQUIT ignored.
-    pub(crate) async fn supervise(
+    pub async fn supervise(
         mut self,
         who: &str,
         timing: Timing,

@@ -65,18 +65,24 @@ pub(super) struct Get {
     wait: Option<Duration>,
 }
 
+/// A choice of states.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum State {
+pub enum State {
+    /// Waiting for a receiver
     Ready,
+    /// Waiting for its time
     Delayed,
+    /// Waiting for an earlier message of its group
     Blocked,
+    /// With a receiver
     Leased,
+    /// In any of these states
     Any,
 }
 
 impl State {
     /// The states of messages that this choice includes.
-    pub(crate) fn each(self) -> &'static [MessageState] {
+    pub fn each(self) -> &'static [MessageState] {
         match self {
             State::Ready => &[MessageState::Ready],
             State::Delayed => &[MessageState::Delayed],
@@ -169,7 +175,7 @@ async fn peek_everywhere(client: &Client, args: &Peek, limit: usize, format: For
 
 /// Puts the messages of one queue in the order in which `rail msg send --jsonl` must get them, if that is their format. They are
 /// read state by state, which says nothing of their order in a group.
-pub(crate) fn sort_for_sending(messages: &mut Vec<Listed<MessageInfo>>, format: Format) {
+pub fn sort_for_sending(messages: &mut Vec<Listed<MessageInfo>>, format: Format) {
     if format != Format::Jsonl {
         return;
     }
@@ -299,10 +305,11 @@ async fn get_everywhere(client: &Client, dedup: &str, format: Format) -> Result<
 const AT_ONCE: usize = 16;
 
 /// Messages that a command shows.
-pub(crate) struct Seen {
-    pub(crate) messages: Vec<Listed<MessageInfo>>,
+pub struct Seen {
+    /// The messages that were found.
+    pub messages: Vec<Listed<MessageInfo>>,
     /// Whether the queue has more of them.
-    pub(crate) more: bool,
+    pub more: bool,
 }
 
 /// Up to `limit` messages of a queue in `state` that match the filter, read page by page.
@@ -317,7 +324,7 @@ async fn looked_at(
 }
 
 /// Reads messages, and leaves out those that `keeps` does not want. The server cannot choose by that, so this reads all others too.
-pub(crate) async fn looked_at_some(
+pub async fn looked_at_some(
     client: &Client,
     queue: &str,
     state: State,

@@ -1,5 +1,8 @@
 //! Exit codes, and errors that say what to do next. Scripts rely on these codes.
 
+mod archive;
+mod outbox;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::process::ExitCode;
@@ -12,7 +15,7 @@ use crate::output::{continued, millis};
 
 /// How the program ends. Each variant has its own exit code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Exit {
+pub enum Exit {
     /// Done.
     Ok,
     /// Failed, for a reason that no other code covers.
@@ -42,7 +45,6 @@ pub(crate) enum Exit {
     /// `rail singleton run`: the exit code of the command.
     Command(u8),
     /// Stopped with Ctrl-C.
-    #[cfg_attr(not(feature = "server"), allow(dead_code, reason = "only what starts children cleans up after Ctrl-C"))]
     Interrupted,
 }
 
@@ -64,7 +66,7 @@ impl Exit {
     ];
 
     /// The process's exit code.
-    pub(crate) fn code(self) -> u8 {
+    pub fn code(self) -> u8 {
         match self {
             Exit::Ok => 0,
             Exit::Failed => 1,
@@ -93,26 +95,26 @@ impl From<Exit> for ExitCode {
 }
 
 /// The table of exit codes at the end of `rail --help`.
-pub(crate) const TABLE: &str = "Exit codes: 0 ok, 1 failed, 2 usage, 3 partly done, 4 not found, 5 conflict, \
+pub const TABLE: &str = "Exit codes: 0 ok, 1 failed, 2 usage, 3 partly done, 4 not found, 5 conflict, \
 6 unavailable (nothing happened), 7 denied, 8 timeout (outcome unknown), 9 exhausted (full), 130 interrupted. `rail check`: 0 ok, 1 warning, 2 critical, 3 unknown. `rail diff`: \
 1 where something differs.";
 
 /// Why a command failed: what happened, and what to do next.
 #[derive(Debug)]
-pub(crate) struct Failure {
+pub struct Failure {
     /// The exit code.
-    pub(crate) exit: Exit,
+    pub exit: Exit,
     /// What happened.
-    pub(crate) what: String,
+    pub what: String,
     /// What to do next.
-    pub(crate) next: Option<String>,
+    pub next: Option<String>,
     /// The server's refusal, for programs.
-    pub(crate) said: Option<Box<Said>>,
+    pub said: Option<Box<Said>>,
 }
 
 /// A server's refusal, for programs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct Said {
+pub struct Said {
     /// A text for people.
     message: String,
     /// A stable reason, such as `QUEUE_FULL`. Absent if the server gave none.
@@ -135,16 +137,17 @@ impl Said {
     }
 
     /// The text for people.
-    pub(crate) fn message(&self) -> &str {
+    pub fn message(&self) -> &str {
         &self.message
     }
 
     /// Whether the server gave this reason.
-    pub(crate) fn is(&self, reason: &Reason) -> bool {
+    pub fn is(&self, reason: &Reason) -> bool {
         self.reason == Some(reason.to_string())
     }
 
-    pub(crate) fn new(refusal: &Refusal) -> Self {
+    /// What a server has said in a refusal.
+    pub fn new(refusal: &Refusal) -> Self {
         let Refusal { code: _, reason, text, metadata, retry_after } = refusal;
         Self {
             message: text.clone(),
@@ -159,12 +162,12 @@ impl Said {
 
 impl Failure {
     /// A failure that needs no advice.
-    pub(crate) fn plain(exit: Exit, what: impl Into<String>) -> Self {
+    pub fn plain(exit: Exit, what: impl Into<String>) -> Self {
         Self { exit, what: what.into(), next: None, said: None }
     }
 
     /// The failure on one line for programs: `error`, with all details.
-    pub(crate) fn json(&self) -> String {
+    pub fn json(&self) -> String {
         let Self { exit, what, next, said } = self;
         let said = said.as_deref();
         serde_json::json!({
@@ -181,12 +184,12 @@ impl Failure {
     }
 
     /// A failure, with advice on what to do next.
-    pub(crate) fn new(exit: Exit, what: impl Into<String>, next: impl Into<String>) -> Self {
+    pub fn new(exit: Exit, what: impl Into<String>, next: impl Into<String>) -> Self {
         Self { next: Some(next.into()), ..Self::plain(exit, what) }
     }
 
     /// A usage error.
-    pub(crate) fn usage(what: impl Into<String>, next: impl Into<String>) -> Self {
+    pub fn usage(what: impl Into<String>, next: impl Into<String>) -> Self {
         Self::new(Exit::Usage, what, next)
     }
 }

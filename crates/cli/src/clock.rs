@@ -3,12 +3,12 @@
 use std::time::{Instant, SystemTime};
 
 /// The monotonic clock, for rates.
-pub(crate) fn monotonic() -> Instant {
+pub fn monotonic() -> Instant {
     Instant::now()
 }
 
 /// The wall clock, to tell how much time is left until a date.
 #[expect(clippy::disallowed_methods, reason = "it is shown to people, or compared with a date from outside")]
-pub(crate) fn wall() -> SystemTime {
+pub fn wall() -> SystemTime {
     SystemTime::now()
 }

@@ -14,7 +14,7 @@ use crate::parse;
 
 /// A message with its lease.
 #[derive(Debug, Serialize)]
-pub(crate) struct DeliveryLine {
+pub struct DeliveryLine {
     #[serde(flatten)]
     message: MessageView,
     receive_count: u32,
@@ -29,7 +29,7 @@ pub(crate) struct DeliveryLine {
 
 /// The step of a saga that a delivery carries out or undoes.
 #[derive(Debug, Serialize)]
-pub(super) struct StepView {
+pub struct StepView {
     namespace: String,
     definition: String,
     id: String,
@@ -46,12 +46,13 @@ pub(super) struct StepView {
 
 impl StepView {
     /// Such as `undo pay of order o-7001`.
-    pub(super) fn name(&self) -> String {
+    pub fn name(&self) -> String {
         let Self { definition, id, step, undo, .. } = self;
         format!("{}{step} of {definition} {id}", if *undo { "undo " } else { "" })
     }
 
-    pub(super) fn new(delivery: &SagaDelivery) -> Self {
+    /// The step of a delivery.
+    pub fn new(delivery: &SagaDelivery) -> Self {
         let forward_key = delivery.forward_key();
         let SagaDelivery { saga, step, undo, idempotency_key, outputs } = delivery.clone();
         let SagaKey { namespace, definition, id } = saga;
@@ -78,7 +79,7 @@ impl StepView {
 
 impl DeliveryLine {
     /// A message that was acked as it was received.
-    pub(crate) fn taken(taken: TakenMessage) -> Self {
+    pub fn taken(taken: TakenMessage) -> Self {
         Self {
             message: MessageView::new(taken.message),
             receive_count: taken.receive_count,
@@ -90,7 +91,8 @@ impl DeliveryLine {
         }
     }
 
-    pub(crate) fn new(delivery: &Delivery) -> Self {
+    /// The line of a delivery with a lease.
+    pub fn new(delivery: &Delivery) -> Self {
         Self {
             message: MessageView::delivered(delivery),
             receive_count: delivery.receive_count,
@@ -102,7 +104,7 @@ impl DeliveryLine {
     }
 
     /// What people must know of the step that it carries out or undoes: the table has no room for it.
-    pub(crate) fn says(&self) -> Option<String> {
+    pub fn says(&self) -> Option<String> {
         let StepView { definition, id, step, undo, idempotency_key, .. } = self.saga.as_ref()?;
         let work = if *undo { "undo step" } else { "step" };
         Some(format!("{}: {work} {step} of saga {definition} {id}, key {idempotency_key}", self.message.id))

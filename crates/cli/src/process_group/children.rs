@@ -24,14 +24,15 @@ pub(super) type Waiting = Mutex<BTreeMap<i32, oneshot::Sender<ExitStatus>>>;
 ///
 /// A zombie still counts as a member of its group, and process 1 of a container may never collect one. So on Linux, this
 /// process adopts the orphans of its commands.
-pub(crate) struct Children {
+pub struct Children {
     waiting: Arc<Waiting>,
     guard: Arc<Guard>,
     collector: JoinHandle<()>,
 }
 
 impl Children {
-    pub(crate) fn new() -> io::Result<Self> {
+    /// Begins to watch for children that end.
+    pub fn new() -> io::Result<Self> {
         // If this fails, process 1 adopts them, as on other systems.
         #[cfg(target_os = "linux")]
         let _ = nix::sys::prctl::set_child_subreaper(true);
@@ -49,7 +50,7 @@ impl Children {
 
     /// Starts a command in a process group of its own, which a terminal's Ctrl-C does not reach. The child is returned for its
     /// pipes alone.
-    pub(crate) fn spawn(&self, command: &mut Command) -> io::Result<(Group, Child)> {
+    pub fn spawn(&self, command: &mut Command) -> io::Result<(Group, Child)> {
         let mut waiting = self.waiting.lock();
         let child = command.process_group(0).spawn()?;
         let id = child.id().cast_signed();

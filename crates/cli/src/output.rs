@@ -10,7 +10,7 @@ use crate::old_names::{Renamed, WithOldKeys};
 
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
-pub(crate) enum Format {
+pub enum Format {
     /// A table, for people
     #[default]
     Table,
@@ -21,7 +21,7 @@ pub(crate) enum Format {
 }
 
 /// One row of a list.
-pub(crate) trait Row: Serialize {
+pub trait Row: Serialize {
     /// The headings of the columns.
     const COLUMNS: &'static [&'static str];
     /// The deprecated keys that its JSON has beside the new ones.
@@ -31,7 +31,7 @@ pub(crate) trait Row: Serialize {
 }
 
 /// One object with all its fields.
-pub(crate) trait Card: Serialize {
+pub trait Card: Serialize {
     /// The deprecated keys that its JSON has beside the new ones.
     const OLD_KEYS: Renamed = &[];
     /// The names and values, in the order in which they are printed.
@@ -39,7 +39,7 @@ pub(crate) trait Card: Serialize {
 }
 
 /// Prints a list. On a terminal, long text in the last column of a table is cut to the width of the terminal.
-pub(crate) fn list<R: Row>(format: Format, rows: &[R]) -> io::Result<()> {
+pub fn list<R: Row>(format: Format, rows: &[R]) -> io::Result<()> {
     let text = list_text(format, rows)?;
     match terminal_width().filter(|_| format == Format::Table && R::COLUMNS.last() == Some(&"BODY")) {
         Some(width) => print(&without_overhang(&text, width)),
@@ -48,18 +48,19 @@ pub(crate) fn list<R: Row>(format: Format, rows: &[R]) -> io::Result<()> {
 }
 
 /// A list that is printed part by part, so that it may have any length. It reads as [`list`] prints it.
-pub(crate) struct Listing {
+pub struct Listing {
     format: Format,
     has_begun: bool,
 }
 
 impl Listing {
-    pub(crate) fn new(format: Format) -> Self {
+    /// A list of which nothing is printed yet.
+    pub fn new(format: Format) -> Self {
         Self { format, has_begun: false }
     }
 
     /// The text for the next rows.
-    pub(crate) fn part<R: Row>(&mut self, rows: &[R]) -> io::Result<String> {
+    pub fn part<R: Row>(&mut self, rows: &[R]) -> io::Result<String> {
         if rows.is_empty() {
             return Ok(String::new());
         }
@@ -74,7 +75,7 @@ impl Listing {
     }
 
     /// The text after the last row.
-    pub(crate) fn end<R: Row>(self) -> io::Result<String> {
+    pub fn end<R: Row>(self) -> io::Result<String> {
         match (self.format, self.has_begun) {
             (_, false) => list_text::<R>(self.format, &[]),
             (Format::Json, true) => Ok("\n]\n".to_owned()),
@@ -99,11 +100,12 @@ fn without_overhang(table: &str, width: usize) -> String {
 const BODY_LEAST: usize = 8;
 
 /// Prints one object.
-pub(crate) fn card<C: Card>(format: Format, card: &C) -> io::Result<()> {
+pub fn card<C: Card>(format: Format, card: &C) -> io::Result<()> {
     print(&card_text(format, card)?)
 }
 
-pub(crate) fn list_text<R: Row>(format: Format, rows: &[R]) -> io::Result<String> {
+/// The text of a whole list.
+pub fn list_text<R: Row>(format: Format, rows: &[R]) -> io::Result<String> {
     let json = || rows.iter().map(|row| WithOldKeys(row, R::OLD_KEYS)).collect::<Vec<_>>();
     Ok(match format {
         Format::Table => table(R::COLUMNS.iter().map(|head| (*head).to_owned()), rows.iter().map(Row::cells)),
@@ -150,7 +152,7 @@ fn table(heads: impl Iterator<Item = String>, rows: impl Iterator<Item = Vec<Str
 }
 
 /// Writes to stdout. It is no failure if the reader is gone, as with `head`.
-pub(crate) fn print(text: &str) -> io::Result<()> {
+pub fn print(text: &str) -> io::Result<()> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
@@ -159,12 +161,12 @@ pub(crate) fn print(text: &str) -> io::Result<()> {
 }
 
 /// Prints a message to the person, on stderr. It may hold the text of others.
-pub(crate) fn say(text: impl std::fmt::Display) {
+pub fn say(text: impl std::fmt::Display) {
     say_lines(&continued(&text.to_string()));
 }
 
 /// The same for a message whose line ends are all our own.
-pub(crate) fn say_lines(text: &str) {
+pub fn say_lines(text: &str) {
     // stderr may be closed.
     let _ = writeln!(io::stderr().lock(), "{}", harmless(text));
 }
@@ -175,7 +177,7 @@ pub(crate) fn continued(text: &str) -> String {
 }
 
 /// A duration as text for people, in its two largest units: `1h 5m`, `12s`, `350ms`.
-pub(crate) fn short(duration: Duration) -> String {
+pub fn short(duration: Duration) -> String {
     let rounded = match duration {
         d if d >= Duration::from_secs(3_600) => Duration::from_secs(d.as_secs() / 60 * 60),
         d if d >= Duration::from_secs(10) => Duration::from_secs(d.as_secs()),
@@ -185,7 +187,7 @@ pub(crate) fn short(duration: Duration) -> String {
 }
 
 /// Bytes as text in hexadecimal.
-pub(crate) fn hex(bytes: &[u8]) -> String {
+pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
@@ -193,12 +195,12 @@ pub(crate) fn hex(bytes: &[u8]) -> String {
 const LAST: Duration = Duration::from_millis(253_402_300_799_999);
 
 /// A time as RFC 3339 in UTC, to the millisecond.
-pub(crate) fn timestamp(time: SystemTime) -> String {
+pub fn timestamp(time: SystemTime) -> String {
     humantime::format_rfc3339_millis(time.clamp(SystemTime::UNIX_EPOCH, SystemTime::UNIX_EPOCH + LAST)).to_string()
 }
 
 /// Milliseconds, for JSON.
-pub(crate) fn millis(duration: Duration) -> u64 {
+pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
@@ -208,13 +210,13 @@ fn is_mark(c: char) -> bool {
 }
 
 /// Makes text from other people safe for a terminal. Escape sequences in it could move the cursor, or do worse.
-pub(crate) fn harmless(text: &str) -> String {
+pub fn harmless(text: &str) -> String {
     let shown = |c: char| if is_mark(c) || (c.is_control() && !matches!(c, '\n' | '\t')) { '\u{fffd}' } else { c };
     text.chars().map(shown).collect()
 }
 
 /// The same for a value that has its own line. What would change how the lines look is shown as in a program: `\n`, `\u{202e}`.
-pub(crate) fn one_line(text: &str) -> String {
+pub fn one_line(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
         if is_mark(c) || c.is_control() { shown.extend(c.escape_default()) } else { shown.push(c) }
@@ -223,7 +225,7 @@ pub(crate) fn one_line(text: &str) -> String {
 }
 
 /// Cuts text to `width` characters, and shows line ends as spaces.
-pub(crate) fn cut(text: &str, width: usize) -> String {
+pub fn cut(text: &str, width: usize) -> String {
     let shown = |c: char| {
         if c.is_control() {
             ' '

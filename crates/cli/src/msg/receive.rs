@@ -11,7 +11,7 @@ use crate::exit::{Exit, Failure};
 use crate::output::{self, Format};
 use crate::parse;
 use crate::view::delivery::DeliveryLine;
-use crate::view::queue::held_back;
+use crate::view::hold::held_back;
 
 #[derive(Debug, Args)]
 pub(super) struct Receive {

@@ -3,10 +3,10 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-pub(crate) use ticketrail_input::{duration, size, time, zoned_time};
+pub use ticketrail_input::{duration, size, time, zoned_time};
 
 /// Parses the reason that an operator gives: the timeline shows it.
-pub(crate) fn reason(text: &str) -> Result<String, String> {
+pub fn reason(text: &str) -> Result<String, String> {
     match text.trim() {
         "" => Err("expected a reason in a few words, but it is empty".to_owned()),
         text => Ok(text.to_owned()),
@@ -14,7 +14,7 @@ pub(crate) fn reason(text: &str) -> Result<String, String> {
 }
 
 /// Parses `key=value`.
-pub(crate) fn pair(text: &str) -> Result<(String, String), String> {
+pub fn pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         Some(_) | None => Err(format!("expected key=value, but got {text:?}")),
@@ -22,7 +22,7 @@ pub(crate) fn pair(text: &str) -> Result<(String, String), String> {
 }
 
 /// Parses a lease token, as `rail msg receive` prints it.
-pub(crate) fn token(text: &str) -> Result<Bytes, String> {
+pub fn token(text: &str) -> Result<Bytes, String> {
     let bytes = URL_SAFE_NO_PAD
         .decode(text)
         .map_err(|error| format!("expected a lease token as `rail msg receive` printed it: {error}"))?;
@@ -35,7 +35,7 @@ pub(crate) fn token_text(token: &[u8]) -> String {
 }
 
 /// Bytes as text, in base64.
-pub(crate) fn base64_text(bytes: &[u8]) -> String {
+pub fn base64_text(bytes: &[u8]) -> String {
     base64::engine::general_purpose::STANDARD.encode(bytes)
 }
 

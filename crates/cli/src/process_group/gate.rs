@@ -16,9 +16,9 @@ use nix::fcntl::{FcntlArg, FdFlag, OFlag, fcntl};
 use crate::exit::{Exit, Failure};
 
 /// The hidden command of `rail` that waits at the gate, and then becomes the program.
-pub(crate) const COMMAND: &str = "process-gate";
+pub const COMMAND: &str = "process-gate";
 /// The line that opens a gate.
-pub(crate) const OPEN: &[u8] = b"\n";
+pub const OPEN: &[u8] = b"\n";
 
 /// A script for `sh -c` that runs `script` once it has read [`OPEN`] from its stdin. This costs no further program, and the lines
 /// of `script` keep their numbers.
@@ -27,7 +27,7 @@ pub(crate) fn in_shell(script: &str) -> String {
 }
 
 /// The gate before any program. Its stdin, its arguments and its environment stay as they are.
-pub(crate) struct Gate {
+pub struct Gate {
     opener: PipeWriter,
     /// Gets the error number if the program cannot be run.
     errors: PipeReader,
@@ -37,7 +37,7 @@ pub(crate) struct Gate {
 
 impl Gate {
     /// A command that runs `program` once its gate is opened.
-    pub(crate) fn before(program: &OsStr, args: &[OsString]) -> io::Result<(Command, Self)> {
+    pub fn before(program: &OsStr, args: &[OsString]) -> io::Result<(Command, Self)> {
         let ((waiter, opener), (errors, reporter)) = (io::pipe()?, io::pipe()?);
         fcntl(&waiter, FcntlArg::F_SETFD(FdFlag::empty()))?;
         fcntl(&reporter, FcntlArg::F_SETFD(FdFlag::empty()))?;
@@ -57,19 +57,21 @@ impl Gate {
         Ok((command, Self { opener, errors, _inherited: (waiter, reporter) }))
     }
 
-    pub(crate) fn open(&mut self) -> io::Result<()> {
+    /// Lets the command begin.
+    pub fn open(&mut self) -> io::Result<()> {
         self.opener.write_all(OPEN)
     }
 
     /// Why the program could not be run, once its command has ended.
-    pub(crate) fn error(mut self) -> Option<io::Error> {
+    pub fn error(mut self) -> Option<io::Error> {
         let mut number = [0; 4];
         self.errors.read_exact(&mut number).ok().map(|()| io::Error::from_raw_os_error(i32::from_ne_bytes(number)))
     }
 }
 
+/// The command that waits at the gate.
 #[derive(Debug, Args)]
-pub(crate) struct GateArgs {
+pub struct GateArgs {
     waiter: RawFd,
     reporter: RawFd,
     #[arg(last = true, required = true)]
@@ -77,7 +79,7 @@ pub(crate) struct GateArgs {
 }
 
 /// Waits at the gate, and becomes the program. Returns only if that is not run.
-pub(crate) fn run(args: &GateArgs) -> Result<Exit, Failure> {
+pub fn run(args: &GateArgs) -> Result<Exit, Failure> {
     // The inherited descriptors would stay open in the program. Those that are opened here do not.
     let mut waiter = File::open(format!("/dev/fd/{}", args.waiter))?;
     let mut reporter = File::options().write(true).open(format!("/dev/fd/{}", args.reporter))?;

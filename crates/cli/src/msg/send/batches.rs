@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
 use super::Send;
-use crate::commands::msg::line as json_line;
+use crate::msg::line as json_line;
 
 /// Messages in one batch. This and the size are well below the server's limits of 1,000 and 4 MiB.
 const MESSAGES: usize = 500;

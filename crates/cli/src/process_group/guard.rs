@@ -26,7 +26,7 @@ use crate::exit::{Exit, Failure};
 use crate::output;
 
 /// The hidden command of `rail` that is the guard.
-pub(crate) const COMMAND: &str = "process-guard";
+pub const COMMAND: &str = "process-guard";
 
 /// What the guard does to a group unless it hears more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,7 +144,7 @@ fn monotonic() -> Duration {
 }
 
 /// Is the guard, until `rail` and all its groups are gone.
-pub(crate) fn run() -> Result<Exit, Failure> {
+pub fn run() -> Result<Exit, Failure> {
     // A service manager signals every process of its service.
     SigSet::all().thread_block().map_err(io::Error::from)?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(keep_watch())?;

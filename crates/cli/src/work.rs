@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use futures::future::LocalBoxFuture;
 use serde::Serialize;
 use ticketrail_client::{Client, Output, Reason, Task, TaskContext, TaskError, Worked};
 use tokio::sync::Mutex;
@@ -74,9 +75,10 @@ Rail-Message-Id, Rail-Header-<Name> and so on; and in Content-Type and Idempoten
 SIGTERM, SIGINT, SIGQUIT or SIGHUP: no new work is started, and running work has the --drain time to finish, or until a \
 second signal; then it is terminated, and its messages are released.";
 
+/// The arguments of `rail work`.
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
-pub(crate) struct WorkArgs {
+pub struct WorkArgs {
     #[command(flatten)]
     connection: Connection,
     /// The queue, or up to 16 queues; messages of earlier queues come first
@@ -188,7 +190,12 @@ fn no_effect(values: Vec<u16>, is_exec: bool) -> Result<Vec<u16>, Failure> {
     }
 }
 
-pub(crate) async fn run(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
+/// Boxed, so that the command is compiled in this crate and with its optimisation.
+pub fn run(args: WorkArgs, format: Format) -> LocalBoxFuture<'static, Result<Exit, Failure>> {
+    Box::pin(carry_out(args, format))
+}
+
+async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
     let client = args.connection.client()?;
     let no_effect = no_effect(args.no_effect, args.exec.is_some())?;
     let handler = Arc::new(match args.exec {

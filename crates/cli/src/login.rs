@@ -19,13 +19,17 @@ const MARGIN: Duration = Duration::from_secs(10);
 
 /// A sign-in.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Login {
+pub struct Login {
     /// The servers that may get its token.
-    pub(crate) addresses: Vec<String>,
-    pub(crate) issuer: String,
-    pub(crate) client_id: String,
-    pub(crate) issuer_ca: Option<PathBuf>,
-    pub(crate) tokens: Tokens,
+    pub addresses: Vec<String>,
+    /// The identity provider's URL.
+    pub issuer: String,
+    /// The client id of `rail` at that provider.
+    pub client_id: String,
+    /// The CA certificate for verifying the provider.
+    pub issuer_ca: Option<PathBuf>,
+    /// What the provider has issued.
+    pub tokens: Tokens,
 }
 
 fn folder() -> Option<PathBuf> {
@@ -47,7 +51,7 @@ fn saved() -> impl Iterator<Item = (PathBuf, Login)> {
 }
 
 /// Deletes the sign-ins for any of these servers, and returns how many there were.
-pub(crate) fn forget(addresses: &[String]) -> io::Result<usize> {
+pub fn forget(addresses: &[String]) -> io::Result<usize> {
     let found: Vec<_> = saved().filter(|(_, login)| addresses.iter().any(|address| login.is_for(address))).collect();
     found.iter().try_for_each(|(path, _)| fs::remove_file(path)).map(|()| found.len())
 }
@@ -111,7 +115,7 @@ impl Login {
     }
 
     /// Saves it in place of earlier sign-ins for its servers, and returns its file.
-    pub(crate) fn save(&self) -> io::Result<PathBuf> {
+    pub fn save(&self) -> io::Result<PathBuf> {
         let folder =
             folder().ok_or_else(|| io::Error::other("expected HOME or XDG_CONFIG_HOME, but neither is set"))?;
         DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;

@@ -10,19 +10,20 @@ use ticketrail_client::{
 };
 
 use super::delivery::StepView;
+use super::hold::HeldByView;
 use super::ms;
-use super::queue::HeldByView;
 use crate::old_names::{self, Renamed};
 use crate::output::{Card, Row, cut, millis, timestamp};
 use crate::parse;
 
 /// How many characters of a body a table shows.
-pub(super) const BODY_WIDTH: usize = 60;
+pub const BODY_WIDTH: usize = 60;
 
 /// The producer's fields of a message, as they are printed.
 #[derive(Debug, Serialize)]
-pub(crate) struct MessageView {
-    pub(super) id: String,
+pub struct MessageView {
+    /// The message's id.
+    pub id: String,
     namespace: String,
     queue: String,
     enqueued_at: String,
@@ -71,7 +72,8 @@ struct DeadLetterView {
 }
 
 impl MessageView {
-    pub(crate) fn new(message: Message) -> Self {
+    /// A body that is not UTF-8 is shown in base64.
+    pub fn new(message: Message) -> Self {
         let text = std::str::from_utf8(&message.body).ok().map(str::to_owned);
         let base64 = text.is_none().then(|| parse::base64_text(&message.body));
         Self {
@@ -108,7 +110,7 @@ impl MessageView {
     }
 
     /// The message of a delivery, which knows more of an event.
-    pub(super) fn delivered(delivery: &Delivery) -> Self {
+    pub fn delivered(delivery: &Delivery) -> Self {
         let mut view = Self::new(delivery.message.clone());
         if let Some(event) = &mut view.event {
             event.sequence = delivery.event_sequence;
@@ -128,7 +130,7 @@ impl MessageView {
 
 /// A message with its state and history.
 #[derive(Debug, Serialize)]
-pub(crate) struct MessageCard {
+pub struct MessageCard {
     #[serde(flatten)]
     message: MessageView,
     state: &'static str,
@@ -197,21 +199,22 @@ impl RetryView {
 
 /// A lease, as it is printed.
 #[derive(Debug, Serialize)]
-pub(super) struct LeaseView {
+pub struct LeaseView {
     worker: String,
     granted_at: String,
     remaining_ms: u64,
 }
 
 impl LeaseView {
-    pub(super) fn new(lease: LeaseRecord) -> Self {
+    /// The view of a lease.
+    pub fn new(lease: LeaseRecord) -> Self {
         Self { worker: lease.worker, granted_at: timestamp(lease.granted_at), remaining_ms: millis(lease.remaining) }
     }
 }
 
 /// A failed attempt, as it is printed.
 #[derive(Debug, Serialize)]
-pub(super) struct FailureView {
+pub struct FailureView {
     worker: String,
     started_at: String,
     failed_at: String,
@@ -221,7 +224,8 @@ pub(super) struct FailureView {
 }
 
 impl FailureView {
-    pub(super) fn new(failure: FailureRecord) -> Self {
+    /// The view of a failed attempt.
+    pub fn new(failure: FailureRecord) -> Self {
         Self {
             worker: failure.worker,
             started_at: timestamp(failure.started_at),
@@ -234,11 +238,13 @@ impl FailureView {
 }
 
 impl MessageCard {
-    pub(crate) fn listed(message: Listed<MessageInfo>) -> Self {
+    /// The card of a message from a list.
+    pub fn listed(message: Listed<MessageInfo>) -> Self {
         Self::new(message.info, message.key, message.key_hold.as_ref())
     }
 
-    pub(crate) fn new(info: MessageInfo, key: Option<String>, key_hold: Option<&KeyHold>) -> Self {
+    /// The card of a message, with its key and what holds that key.
+    pub fn new(info: MessageInfo, key: Option<String>, key_hold: Option<&KeyHold>) -> Self {
         Self {
             message: MessageView::new(info.message),
             state: info.state.map_or("other", ticketrail_client::MessageState::as_str),
@@ -264,7 +270,8 @@ impl MessageCard {
         }
     }
 
-    pub(crate) fn with(self, report: Report) -> Self {
+    /// Adds what its workers have reported.
+    pub fn with(self, report: Report) -> Self {
         Self {
             progress: String::from_utf8_lossy(&report.progress).into_owned(),
             stack_trace: report.stack_trace,
@@ -301,7 +308,7 @@ impl Row for MessageCard {
 /// A message, found in one of many queues.
 #[derive(Debug, Serialize)]
 #[serde(transparent)]
-pub(crate) struct FoundCard(pub(crate) MessageCard);
+pub struct FoundCard(pub(crate) MessageCard);
 
 impl Row for FoundCard {
     const OLD_KEYS: Renamed = old_names::MESSAGE;
@@ -326,7 +333,7 @@ fn pairs(map: &BTreeMap<String, String>) -> String {
 }
 
 /// A stack trace as fields of a card, one for each line.
-pub(super) fn stack_trace_fields(stack_trace: &str) -> impl Iterator<Item = (&'static str, String)> {
+pub fn stack_trace_fields(stack_trace: &str) -> impl Iterator<Item = (&'static str, String)> {
     let names = std::iter::once("stack trace").chain(std::iter::repeat(""));
     names.zip(stack_trace.lines().map(|line| line.replace('\t', "    ")))
 }
@@ -424,7 +431,7 @@ impl Card for MessageCard {
 
 /// The outcome of an acked message.
 #[derive(Debug, Serialize)]
-pub(crate) struct OutcomeCard {
+pub struct OutcomeCard {
     id: String,
     namespace: String,
     queue: String,
@@ -442,7 +449,8 @@ pub(crate) struct OutcomeCard {
 }
 
 impl OutcomeCard {
-    pub(crate) fn new(outcome: Outcome) -> Self {
+    /// The card of an outcome.
+    pub fn new(outcome: Outcome) -> Self {
         let text = std::str::from_utf8(&outcome.output).ok().map(str::to_owned);
         Self {
             output_base64: text.is_none().then(|| parse::base64_text(&outcome.output)),
@@ -478,13 +486,14 @@ impl Card for OutcomeCard {
 
 /// A dead letter in a list.
 #[derive(Debug, Serialize)]
-pub(crate) struct DeadLine {
+pub struct DeadLine {
     #[serde(flatten)]
     card: MessageCard,
 }
 
 impl DeadLine {
-    pub(crate) fn new(message: Listed<MessageInfo>) -> Self {
+    /// The line of a dead letter.
+    pub fn new(message: Listed<MessageInfo>) -> Self {
         Self { card: MessageCard::listed(message) }
     }
 }

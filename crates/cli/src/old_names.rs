@@ -7,31 +7,40 @@ use serde::{Serialize, Serializer};
 use serde_json::{Map, Value};
 
 /// Pairs of names: the old one, then the new one.
-pub(crate) type Renamed = &'static [(&'static str, &'static str)];
+pub type Renamed = &'static [(&'static str, &'static str)];
 
 const FLAGS: Renamed = &[("retain-done", "outcome-retention"), ("parked-receives", "max-waiting-receives")];
 
 /// Settings of a queue in a file. They are read and never written: a file with both names could not be edited in one place.
-pub(crate) const FILE_KEYS: Renamed = &[("retain_done", "outcome_retention")];
+pub const FILE_KEYS: Renamed = &[("retain_done", "outcome_retention")];
 
-// Keys in JSON, by what is printed. `rail msg send --jsonl` must accept those of messages and deliveries: see `commands::msg::line`.
-pub(crate) const QUEUE_LINE: Renamed = &[("oldest_ms", "oldest_ready_age_ms"), ("dead", "dead_letters")];
-pub(crate) const QUEUE: Renamed = &[("dead", "dead_letters")];
-pub(crate) const DEAD_LETTER_QUEUE: Renamed = &[("oldest_ms", "oldest_ready_age_ms")];
+// Keys in JSON, by what is printed. `rail msg send --jsonl` must accept those of messages and deliveries: see `msg::line`.
+/// Of a queue in a list.
+pub const QUEUE_LINE: Renamed = &[("oldest_ms", "oldest_ready_age_ms"), ("dead", "dead_letters")];
+/// Of a queue.
+pub const QUEUE: Renamed = &[("dead", "dead_letters")];
+/// Of a dead-letter queue.
+pub const DEAD_LETTER_QUEUE: Renamed = &[("oldest_ms", "oldest_ready_age_ms")];
+/// Of a message.
 pub(crate) const MESSAGE: Renamed = &[("due_at", "available_at"), ("line", "group_position")];
-pub(crate) const LEASE: Renamed = &[("lease_left_ms", "lease_remaining_ms")];
+/// Of a lease.
+pub const LEASE: Renamed = &[("lease_left_ms", "lease_remaining_ms")];
+/// Of a settlement.
 pub(crate) const SETTLED: Renamed = &[("due_at", "available_at")];
+/// Of a change.
 pub(crate) const CHANGED: Renamed = &[("target", "message")];
-pub(crate) const CLUSTER: Renamed = &[("leader", "leader_id")];
-pub(crate) const MEMBER: Renamed = &[("node", "node_id")];
+/// Of the cluster.
+pub const CLUSTER: Renamed = &[("leader", "leader_id")];
+/// Of a member.
+pub const MEMBER: Renamed = &[("node", "node_id")];
 
 /// Serializes the `settings` of a queue.
-pub(crate) fn settings<S: Serializer>(settings: &impl Serialize, serializer: S) -> Result<S::Ok, S::Error> {
+pub fn settings<S: Serializer>(settings: &impl Serialize, serializer: S) -> Result<S::Ok, S::Error> {
     WithOldKeys(settings, &[("retain_done_ms", "outcome_retention_ms")]).serialize(serializer)
 }
 
 /// Serializes the `stats` of a queue.
-pub(crate) fn stats<S: Serializer>(stats: &impl Serialize, serializer: S) -> Result<S::Ok, S::Error> {
+pub fn stats<S: Serializer>(stats: &impl Serialize, serializer: S) -> Result<S::Ok, S::Error> {
     const STATS: Renamed = &[
         ("received", "delivered"),
         ("lease_expired", "leases_expired"),
@@ -43,13 +52,13 @@ pub(crate) fn stats<S: Serializer>(stats: &impl Serialize, serializer: S) -> Res
 }
 
 /// Serializes the `dead_letter` of a message.
-pub(crate) fn dead_letter<S: Serializer>(dead: &Option<impl Serialize>, serializer: S) -> Result<S::Ok, S::Error> {
+pub fn dead_letter<S: Serializer>(dead: &Option<impl Serialize>, serializer: S) -> Result<S::Ok, S::Error> {
     dead.as_ref().map(|dead| WithOldKeys(dead, &[("at", "dead_lettered_at")])).serialize(serializer)
 }
 
 /// Gives each renamed flag of `command` and its subcommands the old name as a hidden alias. Both names together are an
 /// error, like any flag that is given twice.
-pub(crate) fn alias_flags(command: Command) -> Command {
+pub fn alias_flags(command: Command) -> Command {
     command.mut_subcommands(alias_flags).mut_args(|arg| {
         match FLAGS.iter().find(|(_, new)| arg.get_long() == Some(new)) {
             Some((old, _)) => arg.alias(*old),
@@ -59,7 +68,7 @@ pub(crate) fn alias_flags(command: Command) -> Command {
 }
 
 /// An object, followed by its renamed keys under their old names.
-pub(crate) struct WithOldKeys<'a, T>(pub(crate) &'a T, pub(crate) Renamed);
+pub struct WithOldKeys<'a, T>(pub(crate) &'a T, pub Renamed);
 
 impl<T: Serialize> Serialize for WithOldKeys<'_, T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

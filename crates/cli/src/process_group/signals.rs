@@ -9,17 +9,19 @@ use nix::sys::signal::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
 /// SIGTERM, SIGINT, SIGQUIT and SIGHUP, as they come.
-pub(crate) struct Signals(Vec<(unix::Signal, Signal)>);
+pub struct Signals(Vec<(unix::Signal, Signal)>);
 
 impl Signals {
-    pub(crate) fn new() -> io::Result<Self> {
+    /// Begins to catch them.
+    pub fn new() -> io::Result<Self> {
         let hangup = may_hang_up().then_some(Signal::SIGHUP);
         let signals = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGQUIT].into_iter().chain(hangup);
         let listen = |signal| Ok((unix::signal(SignalKind::from_raw(signal as i32))?, signal));
         signals.map(listen).collect::<io::Result<_>>().map(Self)
     }
 
-    pub(crate) async fn recv(&mut self) -> Signal {
+    /// Waits for the next one.
+    pub async fn recv(&mut self) -> Signal {
         std::future::poll_fn(|context| self.poll_recv(context)).await
     }
 

@@ -8,15 +8,17 @@ mod send;
 mod settle;
 
 use clap::{Args, Subcommand};
+use futures::future::LocalBoxFuture;
 use ticketrail_client::{Client, MessageRef, Refusal};
 
-pub(crate) use self::look::{Seen, State, looked_at_some, sort_for_sending};
+pub use self::look::{Seen, State, looked_at_some, sort_for_sending};
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure, exit_of};
 use crate::output::{self, Format};
 
+/// The arguments of `rail msg`.
 #[derive(Debug, Args)]
-pub(crate) struct MsgArgs {
+pub struct MsgArgs {
     #[command(flatten)]
     connection: Connection,
     #[command(subcommand)]
@@ -47,7 +49,12 @@ enum Verb {
     Get(look::Get),
 }
 
-pub(crate) async fn run(args: MsgArgs, format: Format) -> Result<Exit, Failure> {
+/// Boxed, so that the command is compiled in this crate and with its optimisation.
+pub fn run(args: MsgArgs, format: Format) -> LocalBoxFuture<'static, Result<Exit, Failure>> {
+    Box::pin(carry_out(args, format))
+}
+
+async fn carry_out(args: MsgArgs, format: Format) -> Result<Exit, Failure> {
     let client = args.connection.client()?;
     let done = match args.verb {
         Verb::Send(send) => send::run(&client, *send, format).await,

@@ -1,7 +1,5 @@
 //! The files that commands read. The name `-` stands for stdin.
 
-pub(crate) mod yaml;
-
 use std::fs::File;
 use std::io::{self, IsTerminal as _};
 use std::os::fd::AsFd as _;
@@ -13,17 +11,18 @@ use ticketrail_input::{ReadError, limits, text};
 use crate::exit::{Exit, Failure};
 use crate::output;
 
-pub(crate) fn is_stdin(path: &Path) -> bool {
+/// Whether `path` stands for stdin.
+pub fn is_stdin(path: &Path) -> bool {
     path == Path::new("-")
 }
 
 /// What errors call the file.
-pub(crate) fn name(path: &Path) -> String {
+pub fn name(path: &Path) -> String {
     if is_stdin(path) { "stdin".to_owned() } else { path.display().to_string() }
 }
 
 /// Opens a file.
-pub(crate) fn open(path: &Path) -> Result<File, Failure> {
+pub fn open(path: &Path) -> Result<File, Failure> {
     let opened = if is_stdin(path) {
         if io::stdin().is_terminal() {
             output::say("reading from the terminal; Ctrl-D on an empty line ends it");
@@ -46,17 +45,17 @@ fn read(path: &Path, limit: u64, next: &str) -> Result<Vec<u8>, Failure> {
 }
 
 /// Reads a body, or another payload. Its bytes stay as they are.
-pub(crate) fn body(path: &Path) -> Result<Bytes, Failure> {
+pub fn body(path: &Path) -> Result<Bytes, Failure> {
     read(path, limits::BODY, "store larger data elsewhere, and send its address").map(Bytes::from)
 }
 
 /// Reads a text in any encoding. A file that is missing is a usage error.
-pub(crate) fn text(path: &Path) -> Result<String, Failure> {
+pub fn text(path: &Path) -> Result<String, Failure> {
     let bytes = read(path, limits::DOCUMENT, "check that it is the right file, or split it");
     text::decode(&bytes.map_err(as_usage)?).map_err(|mistake| Failure::plain(Exit::Usage, mistake.in_file(name(path))))
 }
 
 /// The same failure with the exit code of a usage error.
-pub(crate) fn as_usage(failure: Failure) -> Failure {
+pub fn as_usage(failure: Failure) -> Failure {
     Failure { exit: Exit::Usage, ..failure }
 }

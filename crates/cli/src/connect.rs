@@ -17,7 +17,7 @@ use crate::{login, output, parse};
 
 /// The server, the namespace and the timeout.
 #[derive(Debug, Clone, Args)]
-pub(crate) struct Connection {
+pub struct Connection {
     /// The addresses of the servers, separated by commas or repeated; they are tried in order
     #[arg(
         long = "address",
@@ -28,7 +28,7 @@ pub(crate) struct Connection {
         global = true,
         help_heading = "Connection"
     )]
-    pub(crate) addresses: Vec<String>,
+    pub addresses: Vec<String>,
     /// A file with the access token; or set TICKETRAIL_TOKEN to the token itself
     #[arg(
         long,
@@ -83,7 +83,7 @@ pub(crate) struct Connection {
         global = true,
         help_heading = "Connection"
     )]
-    pub(crate) follow_hints: bool,
+    pub follow_hints: bool,
     /// The namespace of the queues
     #[arg(
         long,
@@ -94,7 +94,7 @@ pub(crate) struct Connection {
         global = true,
         help_heading = "Connection"
     )]
-    pub(crate) namespace: String,
+    pub namespace: String,
     /// The timeout of a call, including all retries
     #[arg(
         long,
@@ -105,7 +105,7 @@ pub(crate) struct Connection {
         global = true,
         help_heading = "Connection"
     )]
-    pub(crate) timeout: Duration,
+    pub timeout: Duration,
     /// Change messages and sagas only while this epoch holds the singleton; `rail singleton run` sets it for its command
     #[arg(
         long,
@@ -118,14 +118,14 @@ pub(crate) struct Connection {
     pub(crate) fence: Option<Fence>,
     /// The reason for a change, recorded in the audit log; see `rail audit ls`
     #[arg(long, value_parser = parse::reason, value_name = "TEXT", global = true, help_heading = "Connection")]
-    pub(crate) reason: Option<String>,
+    pub reason: Option<String>,
     #[arg(skip)]
     credentials: Arc<OnceLock<Result<Credentials, Error>>>,
 }
 
 /// The flags on the command line that say which cluster is meant, and how to reach it. A suggested command needs them too, whereas
 /// it inherits the environment.
-pub(crate) fn typed_flags(mut matches: &ArgMatches) -> Vec<String> {
+pub fn typed_flags(mut matches: &ArgMatches) -> Vec<String> {
     while let Some((_, inner)) = matches.subcommand() {
         matches = inner;
     }
@@ -180,7 +180,7 @@ impl fmt::Debug for Credentials {
 }
 
 /// Reads the file of a flag. `expected` names what the flag takes.
-pub(crate) fn read(
+pub fn read(
     path: &Path,
     expected: &'static str,
     limit: u64,
@@ -242,32 +242,32 @@ fn renewed(
 
 /// Which queues to list.
 #[derive(Debug, Clone, Copy, Args)]
-pub(crate) struct Scope {
+pub struct Scope {
     /// The queues of all namespaces
     #[arg(long, short = 'A')]
-    pub(crate) all_namespaces: bool,
+    pub all_namespaces: bool,
 }
 
 impl Scope {
     /// Lists the queues.
-    pub(crate) async fn queues(self, admin: &Admin) -> Result<Vec<QueueDetails>, Error> {
+    pub async fn queues(self, admin: &Admin) -> Result<Vec<QueueDetails>, Error> {
         self.list(admin).without_workers().all_details().await
     }
 
     /// The request for the queues.
-    pub(crate) fn list(self, admin: &Admin) -> ListQueues {
+    pub fn list(self, admin: &Admin) -> ListQueues {
         if self.all_namespaces { admin.list_queues().all_namespaces() } else { admin.list_queues() }
     }
 
     /// The name of a queue in a table. It includes the namespace if there may be several.
-    pub(crate) fn name(self, namespace: &str, queue: &str) -> String {
+    pub fn name(self, namespace: &str, queue: &str) -> String {
         if self.all_namespaces { format!("{namespace}/{queue}") } else { queue.to_owned() }
     }
 }
 
 impl Connection {
     /// A client for people and scripts. It reports a full queue at once instead of waiting for room.
-    pub(crate) fn client(&self) -> Result<Client, Error> {
+    pub fn client(&self) -> Result<Client, Error> {
         let policy = RetryPolicy { timeout: self.timeout, wait_for_room: false, ..RetryPolicy::default() };
         let client = self.builder()?.namespace(&self.namespace).retry(policy).connect()?;
         let client = client.because(self.reason.as_deref().unwrap_or_default());
@@ -278,13 +278,13 @@ impl Connection {
     }
 
     /// A client with this token, or with none, whatever the flags and a sign-in give.
-    pub(crate) fn client_with(&self, token: Option<&str>) -> Result<Client, Error> {
+    pub fn client_with(&self, token: Option<&str>) -> Result<Client, Error> {
         let policy = RetryPolicy { timeout: self.timeout, ..RetryPolicy::default() };
         token.into_iter().fold(self.builder_without_token()?, ClientBuilder::token).retry(policy).connect()
     }
 
     /// A client for these servers, with the token.
-    pub(crate) fn builder(&self) -> Result<ClientBuilder, Error> {
+    pub fn builder(&self) -> Result<ClientBuilder, Error> {
         let builder = self.builder_without_token()?;
         if !self.has_own_credentials()
             && let Some(signed_in) = login::token_source(&self.addresses)
@@ -298,7 +298,7 @@ impl Connection {
     }
 
     /// Whether a flag or a variable says who the caller is.
-    pub(crate) fn has_own_credentials(&self) -> bool {
+    pub fn has_own_credentials(&self) -> bool {
         self.credentials().is_ok_and(|own| own.identity.is_some() || own.token.is_some_and(|token| !token.is_empty()))
     }
 
@@ -333,16 +333,17 @@ impl Connection {
     }
 
     /// The same for one of the given servers.
-    pub(crate) fn to_only(&self, address: &str) -> Self {
+    pub fn to_only(&self, address: &str) -> Self {
         Self { addresses: vec![address.to_owned()], ..self.clone() }
     }
 
-    pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
+    /// The same connection with another timeout.
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self { timeout, ..self.clone() }
     }
 
     /// The servers' addresses, for messages to people.
-    pub(crate) fn place(&self) -> String {
+    pub fn place(&self) -> String {
         self.addresses.join(", ")
     }
 }
