@@ -103,8 +103,9 @@ impl Instance {
         // The outage may have lasted longer than the retention.
         let first_sent = headers.get(FIRST_SENT_HEADER).and_then(|ms| ms.parse::<u64>().ok());
         let first_sent = first_sent.map(|ms| ms.saturating_sub(limits::RESTORE_CLOCK_SKEW_MS));
-        // Without that time, it repeats any saga that the restored state still knew, or has lost.
-        let known = self.record.restored.map_or(0, |restored| restored.lost_since_ms).saturating_sub(retention_ms);
+        // Without that time, it repeats any saga that the restored state still knew, or has lost. Retention counts from a saga's end.
+        let life_ms = self.definition.deadline_ms.saturating_add(retention_ms);
+        let known = self.record.restored.map_or(0, |restored| restored.lost_since_ms).saturating_sub(life_ms);
         // A client may take the epoch itself for no time.
         Ok(Some(Timestamp(retained.min(first_sent.unwrap_or(known)).max(1))))
     }

@@ -121,7 +121,9 @@ fn a_late_cancel_that_is_sent_again_makes_a_marked_saga_stuck() -> Done {
 #[test]
 fn a_worker_learns_which_lost_sagas_this_one_may_repeat() -> Done {
     const WEEK: u64 = 7 * 24 * HOUR;
-    let mut world = defined(SagaDefinition { retention_ms: Some(HOUR), ..definition(vec![pay()]) })?;
+    let definition = SagaDefinition { retention_ms: Some(HOUR), ..definition(vec![pay()]) };
+    let life = definition.deadline_ms + HOUR;
+    let mut world = defined(definition)?;
     world.outage(5 * WEEK)?;
     // How long before its own start that reaches.
     let reach = |world: &mut World, id: &str, headers: &[(&str, String)]| {
@@ -142,17 +144,17 @@ fn a_worker_learns_which_lost_sagas_this_one_may_repeat() -> Done {
     assert_eq!(reach(&mut world, "after a restore", &[])?, Some(HOUR));
     world.outage(2 * HOUR)?;
     assert_eq!(reach(&mut world, "long after it", &[])?, None);
-    assert_eq!(reach(&mut world, "resent", &[resent()])?, Some(world.now.cluster - moment + HOUR));
+    assert_eq!(reach(&mut world, "resent", &[resent()])?, Some(world.now.cluster - moment + life));
     for (id, age, expected) in [("an old row", 4 * WEEK, 4 * WEEK + 60_000), ("a new row", 0, HOUR)] {
         let first_sent = ("ticketrail-first-sent", (world.now.cluster - age).to_string());
         assert_eq!(reach(&mut world, id, &[resent(), first_sent])?, Some(expected), "{id}");
     }
     restore(&mut world, 1_000)?;
     world.outage(4 * WEEK)?;
-    assert_eq!(reach(&mut world, "restored twice", &[resent()])?, Some(world.now.cluster - moment + HOUR));
+    assert_eq!(reach(&mut world, "restored twice", &[resent()])?, Some(world.now.cluster - moment + life));
     let moment = world.now.cluster;
     restore(&mut world, 1_000)?;
-    assert_eq!(reach(&mut world, "restored much later", &[resent()])?, Some(world.now.cluster - moment + HOUR));
+    assert_eq!(reach(&mut world, "restored much later", &[resent()])?, Some(world.now.cluster - moment + life));
     Ok(())
 }
 
