@@ -7,12 +7,18 @@ DECLARE
     has_other_path boolean := current_setting('search_path') IS DISTINCT FROM old_path;
     has_other_role boolean := current_setting('role') <> old_role;
 BEGIN
-    -- The inbox's statements have taken the snapshot, so what the handler reads under such a lock may be stale. But one that has
-    -- created or truncated something has such locks for that.
+    -- The inbox's statements have taken the snapshot, so what the handler reads under a table's lock may be stale. DDL takes such locks
+    -- too: on what it changes, on the other partitions, on the table of an index or a foreign key, and on what a dropped object was of.
     IF current_setting('transaction_isolation') = 'repeatable read' THEN
-        PERFORM FROM pg_locks JOIN pg_class ON pg_class.oid = relation
-            WHERE pid = pg_backend_pid() AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
-            HAVING bool_or(relkind IN ('r', 'p') AND relpersistence <> 't') AND bool_and(age(pg_class.xmin) > 0 OR relpersistence = 't');
+        PERFORM FROM (
+            SELECT relkind IN ('r', 'p') AND relpersistence <> 't'
+                    AND min(age(pg_class.xmin)) OVER (PARTITION BY relation) > 0 AS is_unchanged_table,
+                relkind = 'p' OR relispartition OR starts_with(mode, 'Share') AS may_be_neighbour,
+                bool_or(age(pg_class.xmin) <= 0 AND relpersistence <> 't') OVER () AS has_changed,
+                bool_or(relkind IS NULL) OVER () AS has_dropped
+            FROM pg_locks LEFT JOIN pg_class ON pg_class.oid = relation WHERE pid = pg_backend_pid() AND locktype = 'relation'
+                AND mode IN ('ShareLock', 'ShareRowExclusiveLock', 'ExclusiveLock', 'AccessExclusiveLock')
+        ) AS locked WHERE is_unchanged_table AND NOT has_dropped AND NOT (has_changed AND may_be_neighbour);
         IF FOUND THEN
             RAISE active_sql_transaction USING MESSAGE = 'expected no LOCK TABLE in a handler at REPEATABLE READ, whose snapshot is '
                 'older than the lock; use READ COMMITTED or SERIALIZABLE';

@@ -47,18 +47,31 @@ async fn a_handler_has_the_level_and_the_timeout_that_were_chosen() {
         (inbox().isolation(IsolationLevel::ReadCommitted), "", "ack", "read committed"),
         (inbox(), "SET TRANSACTION ISOLATION LEVEL READ COMMITTED", "retry 25001", ""),
         (inbox(), "SELECT pg_sleep(30)", "retry 57014", ""),
-        (inbox().isolation(IsolationLevel::RepeatableRead), "LOCK TABLE ticketrail_outbox", "retry 25001", ""),
-        (inbox().isolation(IsolationLevel::RepeatableRead), "TRUNCATE ticketrail_outbox", "ack", "repeatable read"),
-        (
-            inbox().isolation(IsolationLevel::RepeatableRead),
-            "CREATE INDEX ON ticketrail_outbox (type)",
-            "ack",
-            "repeatable read",
-        ),
         (inbox(), "LOCK TABLE ticketrail_outbox", "ack", "serializable"),
         (inbox(), always_conflicts, "retry 40001", ""),
     ] {
         assert_eq!(handled(inbox, sql).await, (verdict.to_owned(), level.to_owned()), "{sql}");
+        db.batch_execute("DELETE FROM ticketrail_inbox").await.expect("deleted");
+    }
+}
+
+#[tokio::test]
+async fn a_table_lock_that_comes_after_the_snapshot_is_refused_but_not_those_of_ddl() {
+    let (database, db) = installed().await;
+    let tables = "CREATE TABLE seats (id int PRIMARY KEY); CREATE TABLE events (day int) PARTITION BY LIST (day)";
+    db.batch_execute(tables).await.expect("tables");
+    let inbox = PostgresInbox::connect(&database.config()).expect("an inbox").isolation(IsolationLevel::RepeatableRead);
+    for (sql, verdict) in [
+        ("LOCK TABLE seats", "retry 25001"),
+        ("LOCK TABLE seats; CREATE TABLE export ()", "retry 25001"),
+        ("TRUNCATE seats", "ack"),
+        ("CREATE INDEX ON seats (id)", "ack"),
+        ("CREATE TABLE tickets (seat int REFERENCES seats)", "ack"),
+        ("CREATE TABLE monday PARTITION OF events FOR VALUES IN (1)", "ack"),
+        ("TRUNCATE events", "ack"),
+        ("DROP TABLE monday", "ack"),
+    ] {
+        assert_eq!(handled(inbox.clone(), sql).await.0, verdict, "{sql}");
         db.batch_execute("DELETE FROM ticketrail_inbox").await.expect("deleted");
     }
 }
