@@ -1,4 +1,4 @@
-"""A Pydantic model is validated once, and its validators and constraints see exact numbers."""
+"""The validators and constraints of a Pydantic model see exact numbers."""
 
 from collections import deque
 from collections.abc import Sequence
@@ -58,6 +58,18 @@ class Extras(BaseModel, extra="allow"):
     share: float
 
 
+class Open(BaseModel, extra="allow"):
+    net: Decimal = Field(Decimal(0), alias="netAmount")
+
+
+class Counted(BaseModel):
+    count: int
+
+
+def unchanged(value: Any) -> Any:
+    return value
+
+
 TAGGED = '[{"kind":"priced","value":#},{"kind":"measured","value":#}]'
 # The field's type, its JSON, and what is read.
 FIELDS: dict[str, tuple[Any, str, Any]] = {
@@ -101,6 +113,15 @@ LAX_FIELDS: dict[str, tuple[Any, str, Any]] = {
     "wrapped": (Annotated[Decimal, WrapValidator(lambda number, inner: -inner(number))], "#", -EXACT),
     "deque": (deque[Decimal], "[#]", deque([EXACT])),
     "untagged": (list[Priced | Measured], TAGGED, FIELDS["tagged"][2]),
+    "extra-or-decimal": (Priced | Open, '{"value":#}', Open(value=DOUBLE)),
+    "extra-with-a-fields-name": (Open, '{"netAmount":#,"net":#}', f"Open(net={EXACT!r}, net={DOUBLE})"),
+    "model-or-dict": (Priced | dict[str, Any], '{"kind":"priced","value":#}', Priced(kind="priced", value=EXACT)),
+    "integer-or-extra": (Counted | Open, '{"count":9007199254740993.0}', Counted(count=2**53 + 1)),
+    "gt-after-a-validator": (
+        Annotated[Decimal, Field(gt=1), BeforeValidator(unchanged)],
+        "1.000000000000000001",
+        Decimal("1.000000000000000001"),
+    ),
     "integer": (Annotated[int, AfterValidator(abs)], "-9007199254740993.0", 2**53 + 1),
 }
 
@@ -146,6 +167,41 @@ def test_a_validator_may_move_a_number() -> None:
     assert (payment.amount, type(payment.extra["share"])) == (EXACT, float)
 
 
+def test_fractions_with_the_same_double_stay_apart_among_many() -> None:
+    class Ledger(BaseModel):
+        id: UUID | str
+        shares: list[Any]
+        balances: list[Decimal]
+
+        check = pydantic.model_validator(mode="before")(unchanged)
+
+    shares = ",".join(f"{whole}.1234567890123456789" for whole in range(2, 500))
+    ledger = read(Ledger, f'{{"id":"{UUID(int=1)}","shares":[{shares},#],"balances":[#1,#2]}}')
+    assert (ledger.id, ledger.balances) == (UUID(int=1), [Decimal(f"{LONG}1"), Decimal(f"{LONG}2")])
+    assert {type(share) for share in ledger.shares} == {float}
+
+
+def test_a_number_is_not_quoted_for_a_validator_that_gives_strings_another_meaning() -> None:
+    euros = BeforeValidator(lambda given: given if isinstance(given, str) else Decimal(str(given)) / 100)
+    price = pydantic.create_model("Price", value=(Annotated[Decimal, euros], ...))
+    for kind in (price, price | dict[str, Any]):
+        model = pydantic.create_model("Holder", id=(UUID | str, ...), price=(kind, ...))
+        with pytest.raises(ValueError, match="would lose digits"):
+            read(model, f'{{"id":"{UUID(int=1)}","price":{{"value":#}}}}')
+
+
+def test_a_member_with_another_tag_gets_no_string() -> None:
+    class Clamped(BaseModel):
+        kind: Literal["clamped"]
+        value: Annotated[float, BeforeValidator(lambda number: max(number, 0))]
+
+    model = pydantic.create_model("Holder", v=(Clamped | Priced, ...))
+    assert read(model, '{"v":{"kind":"priced","value":#}}').v == Priced(kind="priced", value=EXACT)
+
+
 def test_a_constraint_refuses_digits_that_a_double_lacks() -> None:
     with pytest.raises(ValueError, match="less than or equal to 1"):
         read(pydantic.create_model("Holder", v=(Decimal, Field(le=1))), '{"v":1.000000000000000001}')
+    for kind in (Annotated[Decimal, Field(le=1), BeforeValidator(unchanged)], Annotated[int, BeforeValidator(unchanged)]):
+        with pytest.raises(ValueError, match=r"would lose digits|expected an integer"):
+            read(pydantic.create_model("Holder", v=(kind, ...)), '{"v":1.000000000000000001}')

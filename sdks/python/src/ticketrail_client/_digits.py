@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from decimal import Decimal
 from typing import Any
 
 
@@ -24,6 +25,18 @@ def _fraction(text: str) -> Fraction:
 
 def parse(body: bytes) -> Any:
     return json.loads(body, parse_float=_fraction)
+
+
+def exact(fraction: Fraction) -> Decimal:
+    try:
+        return Decimal(fraction.text)
+    except ArithmeticError:
+        # Its exponent is too large even for a Decimal.
+        return Decimal("NaN")
+
+
+def rounds_to_other_integer(fraction: Fraction) -> bool:
+    return fraction.is_integer() and exact(fraction) != int(fraction)
 
 
 def without_digits(value: Any) -> Any:

@@ -4,23 +4,19 @@ Pydantic reads a fraction in JSON as a double, whatever its field. If a double c
 
 - Only a Decimal: it is quoted, so that validators and constraints see all its digits.
 - No Decimal: it stays a double.
-- A Decimal or something else, such as a validator that runs first: it stays a double, and `_with_digits` checks the result.
+- A Decimal or something else, such as a validator that runs first: `_trials` finds out.
 """
 
 from __future__ import annotations
 
-import dataclasses
-import inspect
-import itertools
 import json
-import math
 import re
-from collections import defaultdict, deque
+from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from decimal import Decimal
 from typing import Any
 
-from . import _digits
+from . import _digits, _trials
 from ._digits import Fraction
 
 _Schema = Mapping[str, Any]
@@ -45,64 +41,23 @@ def load_parsed(kind: Any, parsed: Any) -> Any:
     """`parsed` comes from `_digits.parse`."""
     reading = _Reading()
     prepared = reading.prepare(parsed, [dict(getattr(kind, "__pydantic_core_schema__", _ANY))])
-    model = kind.model_validate_json(json.dumps(prepared))
-    return _with_digits(kind, prepared, model) if reading.is_in_doubt else model
-
-
-def _with_digits(kind: Any, prepared: Any, model: Any) -> Any:
-    """Returns `model` if none of its Decimals has lost digits, or else a twin that has them all.
-
-    The twin is made from Python's objects, where a float can keep its digits. Pydantic has other rules for those, such as a
-    string for `UUID | str`, so the twin counts only if it has the same types throughout.
-    """
-    parts = _contents(model)
-    if not any(isinstance(part, Decimal) for part in parts):
-        return model
-    twin = kind.model_validate(prepared, strict=False)
-    pairs = list(itertools.zip_longest(parts, _contents(twin)))
-    if all(str(ours) == str(theirs) for ours, theirs in pairs if isinstance(ours, Decimal)):
-        return model
-    # JSON may have bytes as base64.
-    if all(ours == theirs if isinstance(ours, bytes) else type(ours) is type(theirs) for ours, theirs in pairs):
-        return twin
-    raise ValueError(f"expected exact numbers, but a Decimal of {kind.__name__} would lose digits; send it as a string")
-
-
-def _contents(model: Any) -> list[Any]:
-    """The model and all that is in it. On the way, the Fractions in dicts, lists and attributes become plain floats."""
-    found, seen = [model], set()
-    for value in found:
-        if id(value) in seen or inspect.ismodule(value):
-            continue
-        seen.add(id(value))
-        if isinstance(value, dict | list):
-            for key, inner in list(value.items() if isinstance(value, dict) else enumerate(value)):
-                if isinstance(inner, Fraction):
-                    inner = value[key] = float(inner)
-                found.append(inner)
-        elif isinstance(value, tuple | set | frozenset | deque):
-            found += value
-        elif dataclasses.is_dataclass(value) and not hasattr(value, "__dict__"):
-            found += [getattr(value, field.name, None) for field in dataclasses.fields(value)]
-        else:
-            found += [held for name in ("__dict__", "__pydantic_extra__") if isinstance(held := getattr(value, name, None), dict)]
-    return found
+    if reading.in_doubt:
+        return _trials.validate(kind, prepared, reading.in_doubt)
+    return kind.model_validate_json(json.dumps(prepared))
 
 
 class _Reading:
     def __init__(self) -> None:
         self._definitions: dict[str, _Schema] = {}
-        # Whether a Fraction is left, which a Decimal may get as a double.
-        self.is_in_doubt = False
+        # The Fractions that are left, which a Decimal or an int may get as doubles.
+        self.in_doubt: list[Fraction] = []
 
     def prepare(self, value: Any, schemas: list[_Schema]) -> Any:
         if not isinstance(value, dict | list | Fraction):
             return value
-        readers = [reader for schema in schemas for reader in self._readers(schema)]
+        readers = [reader for schema in schemas for reader in self._readers(schema, value)]
         if isinstance(value, Fraction):
             return self._number(value, {reader["type"] for reader in readers})
-        if isinstance(value, dict) and _CODE not in readers:
-            readers = [reader for reader in readers if not self._has_other_tag(reader, value)] or readers
         parts: defaultdict[str | int, list[_Schema]] = defaultdict(list)
         for reader in readers:
             for key, schema in () if reader["type"] in _SCALARS else _parts(reader, value):
@@ -112,38 +67,26 @@ class _Reading:
         return {key: self.prepare(inner, parts[key]) for key, inner in value.items()}
 
     def _number(self, fraction: Fraction, types: set[str]) -> object:
-        double = float(fraction)
-        try:
-            exact = Decimal(fraction.text)
-        except ArithmeticError:
-            # Its exponent is too large even for a Decimal.
-            exact = Decimal("NaN")
-        is_for_int = "int" in types and types.isdisjoint({"float", "any", "decimal"})
-        if is_for_int and math.isfinite(double) and double.is_integer() and exact != int(double):
+        double, exact = float(fraction), _digits.exact(fraction)
+        misleads_int = _digits.rounds_to_other_integer(fraction) and not types.isdisjoint({"int", "code"})
+        if misleads_int and "int" in types and types.isdisjoint({"float", "any", "decimal"}):
             if exact != exact.to_integral_value():
                 raise ValueError(f"expected an integer, but got {fraction.text}")
             return int(exact)
-        if types.isdisjoint({"decimal", "code"}) or exact == Decimal(repr(double)):
-            return double
-        if types <= {"decimal", "int", "none"}:
+        misleads_decimal = exact != Decimal(repr(double)) and not types.isdisjoint({"decimal", "code"})
+        if misleads_decimal and types <= {"decimal", "int", "none"}:
             return fraction.text
-        self.is_in_doubt = True
+        if not misleads_decimal and not misleads_int:
+            return double
+        self.in_doubt.append(fraction)
         return fraction
 
-    def _has_other_tag(self, reader: _Schema, value: dict[str, Any]) -> bool:
-        """Whether a `Literal` field rules out this member of a union."""
-        fields = reader.get("fields", {})
-        for name, field in fields.items() if isinstance(fields, Mapping) else ((each.get("name"), each) for each in fields):
-            key = field.get("validation_alias", name)
-            if isinstance(key, str) and isinstance(tag := value.get(key), str | int):
-                allowed = [each.get("expected") for each in self._readers(field["schema"])]
-                if all(allowed) and not any(tag == getattr(each, "value", each) for tags in allowed for each in tags or ()):
-                    return True
-        return False
-
-    def _readers(self, schema: _Schema) -> Iterator[_Schema]:
+    def _readers(self, schema: _Schema, value: object, allows_extras: bool = False) -> Iterator[_Schema]:
         """The schemas that may get a value itself, without those that only pass it on."""
         kind = schema["type"]
+        # A class has this setting, but the schema inside it has the fields.
+        if "config" in schema:
+            allows_extras = schema["config"].get("extra_fields_behavior") == "allow"
         self._definitions.update((each["ref"], each) for each in (schema, *schema.get("definitions", ())) if "ref" in each)
         if kind in _RUNS_FIRST or schema.get("custom_init") or callable(schema.get("discriminator")):
             yield _CODE
@@ -152,15 +95,19 @@ class _Reading:
         elif kind == "union":
             inner = [choice[0] if isinstance(choice, tuple) else choice for choice in schema["choices"]]
         elif kind == "tagged-union":
-            inner = list(schema["choices"].values())
+            # In any other union, Pydantic also runs the validators of members whose `Literal` field does not fit.
+            key, choices = schema["discriminator"], schema["choices"]
+            tag = value.get(key) if isinstance(value, dict) and isinstance(key, str) else None
+            inner = [choices[tag]] if isinstance(tag, str) and tag in choices else list(choices.values())
         elif kind == "call":
             inner = [schema["arguments_schema"]]
         else:
             inner = schema.get("steps") or [schema[key] for key in _WRAPPED if key in schema]
             if not inner and kind != "function-plain":
-                yield schema
+                has_extras = allows_extras or schema.get("extra_behavior") == "allow"
+                yield {"extras_schema": _ANY, **schema} if has_extras and "fields" in schema else schema
         for each in inner:
-            yield from self._readers(each)
+            yield from self._readers(each, value, allows_extras)
 
 
 def _parts(reader: _Schema, value: dict[str, Any] | list[Any]) -> Iterator[tuple[str | int, _Schema]]:
@@ -174,19 +121,22 @@ def _parts(reader: _Schema, value: dict[str, Any] | list[Any]) -> Iterator[tuple
             # A tuple has a schema for each position, or one for all.
             yield key, items[min(index, len(items) - 1)] if isinstance(items, list) else items
         return
-    taken = set()
     for (first, *rest), schema in _paths(fields):
         key = first + len(value) if isinstance(first, int) and first < 0 else first
-        taken.add(key)
         yield key, {"type": "path", "fields": [{"validation_alias": rest, "schema": schema}]} if rest else schema
     if extras := reader.get("extras_schema"):
+        # A field with an alias may leave any of its keys to the extras.
+        taken = {name for name, field in _named(fields) if "validation_alias" not in field}
         yield from ((key, extras) for key in keys if key not in taken)
+
+
+def _named(fields: Mapping[str, _Schema] | list[_Schema]) -> list[tuple[Any, _Schema]]:
+    return list(fields.items()) if isinstance(fields, Mapping) else [(field.get("name"), field) for field in fields]
 
 
 def _paths(fields: Mapping[str, _Schema] | list[_Schema]) -> Iterator[tuple[list[str | int], _Schema]]:
     """Where each field may be: under its name, at its position as in a NamedTuple, or under an alias."""
-    named = fields.items() if isinstance(fields, Mapping) else [(field.get("name"), field) for field in fields]
-    for position, (name, field) in enumerate(named):
+    for position, (name, field) in enumerate(_named(fields)):
         if name is not None:
             yield [name], field["schema"]
             yield [position], field["schema"]
