@@ -10,6 +10,7 @@ import contextlib
 import contextvars
 import inspect
 import sys
+import traceback
 import weakref
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
@@ -27,7 +28,7 @@ _PROBE = ("SAVEPOINT ticketrail_outbox", "RELEASE ticketrail_outbox")
 _NO_TRANSACTION = "25P01"
 _UNDEFINED_TABLE = "42P01"
 _in_run_handler = contextvars.ContextVar("ticketrail_in_run_handler", default=False)
-# The blocks of a TestCase whose client is making a request. Not a flag: a streamed response that nobody reads never finishes.
+# The blocks of a TestCase in which a request has started, and has not finished.
 blocks_around_request: weakref.WeakSet[Any] = weakref.WeakSet()
 
 
@@ -122,13 +123,24 @@ def counting_test_transaction() -> Iterator[None]:
 
 
 def is_open_in_django(connection: Any) -> bool:
-    if connection.in_atomic_block:
-        # A TestCase's block stands for that of an inbox, or of a view that is called directly. A request has Django's own.
-        is_in_request = any(block in blocks_around_request for block in connection.atomic_blocks)
-        counts_test = (connection.settings_dict["ATOMIC_REQUESTS"] and not is_in_request) or _in_run_handler.get()
-        # `commit_on_exit` is false if autocommit was off before the outermost block.
-        return _dual_write.is_in_atomic(connection) or counts_test or not connection.commit_on_exit
-    return not connection.get_autocommit()
+    if not connection.in_atomic_block:
+        return not connection.get_autocommit()
+    # `commit_on_exit` is false if autocommit was off before the outermost block.
+    if _dual_write.is_in_atomic(connection) or not connection.commit_on_exit:
+        return True
+    # A TestCase's block stands for that of an inbox, or of a view that is called directly. A request has Django's own.
+    return _in_run_handler.get() or (connection.settings_dict["ATOMIC_REQUESTS"] and not _is_in_request(connection))
+
+
+def _is_in_request(connection: Any) -> bool:
+    """A request never finishes if nobody reads its streamed response, so Django must also be at work on it."""
+    if not any(block in blocks_around_request for block in connection.atomic_blocks):
+        return False
+    modules = (frame.f_globals.get("__name__", "") for frame, _ in traceback.walk_stack(None))
+    if any(module.startswith(("django.core.handlers.", "django.test.client")) for module in modules):
+        return True
+    # The async client is on another thread's stack. It listens to this signal until it has the response.
+    return bool(sys.modules["django.test.signals"].template_rendered.has_listeners())
 
 
 def require_no_autocommit(connection: Any) -> None:

@@ -11,7 +11,8 @@ from asgiref.sync import async_to_sync
 from django import test
 from django.db import connection, connections, transaction
 from django.db.backends.signals import connection_created
-from django.http import HttpRequest, HttpResponse
+from django.db.models.signals import post_delete
+from django.http import HttpRequest, HttpResponse, StreamingHttpResponse
 from django.urls import path
 from sqlalchemy import create_engine, event, exc, text
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
@@ -252,6 +253,42 @@ def test_the_transaction_of_a_test_does_not_count_in_a_request(monkeypatch: pyte
     with pytest.raises(RuntimeError, match=r"transaction\.atomic"):
         get(transaction.non_atomic_requests(lambda request: view(request)))
     assert view(HttpRequest()).status_code == 200
+
+
+@pytest.mark.django_db(databases="__all__")
+def test_an_unread_streamed_response_leaves_no_request_open(monkeypatch: pytest.MonkeyPatch, get: Callable[..., Any]) -> None:
+    def chunks() -> Iterator[str]:
+        send("after the view's transaction")
+        yield "chunk"
+
+    monkeypatch.setitem(connection.settings_dict, "ATOMIC_REQUESTS", True)
+    response = get(lambda request: StreamingHttpResponse(chunks()))
+    send("as from a view that is called directly")
+    with pytest.raises(RuntimeError, match=r"transaction\.atomic"):
+        response.getvalue()
+
+
+@only_django
+def test_a_library_may_wrap_the_entry_of_a_block(stack: Django, monkeypatch: pytest.MonkeyPatch) -> None:
+    def named(self: transaction.Atomic) -> None:
+        enter(self)
+
+    def receiver(**_: object) -> None:
+        send("in Django's block")
+
+    enter = transaction.Atomic.__enter__
+    monkeypatch.setattr(transaction.Atomic, "__enter__", lambda *arguments: named(*arguments))
+    with block("default"):
+        # Deleting opens a block of Django's own, and sends this signal in it.
+        entry = LedgerEntry.objects.using("billing").create(kind="paid")
+        post_delete.connect(receiver, LedgerEntry)
+        try:
+            entry.delete()
+        finally:
+            post_delete.disconnect(receiver, LedgerEntry)
+        with block("billing"), pytest.raises(RuntimeError, match="but it is of 'billing'"):
+            send("in the program's block")
+    assert column(stack.url, GROUPS) == ["in Django's block"]
 
 
 @only_django

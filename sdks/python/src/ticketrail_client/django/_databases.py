@@ -44,8 +44,8 @@ class _Blocks(list[Any]):
         self.callbacks_since = 0
 
     def append(self, block: Any) -> None:
-        # The caller of `Atomic.__enter__`.
-        self.entries[len(self)] = _Entry(next(_moments), self._is_django(sys._getframe(2)))
+        by_django = block._from_testcase or self._is_django(_opener(block, sys._getframe(1)))
+        self.entries[len(self)] = _Entry(next(_moments), by_django)
         super().append(block)
 
     def _is_django(self, opener: FrameType) -> bool:
@@ -53,6 +53,19 @@ class _Blocks(list[Any]):
         if module == "contextlib" and self._connection.settings_dict["ATOMIC_REQUESTS"]:
             return _decorates_resolved_view(opener.f_locals)
         return bool(module.startswith("django."))
+
+
+def _opener(block: Any, frame: FrameType) -> FrameType:
+    """The first caller that was not handed the block, as `Atomic.__enter__` is, and what libraries wrap around that."""
+    while frame.f_back is not None:
+        names, rest, _, values = inspect.getargvalues(frame)
+        arguments = [values.get(name) for name in names]
+        if rest and isinstance(values.get(rest), tuple):
+            arguments += values[rest]
+        if not any(argument is block for argument in arguments):
+            break
+        frame = frame.f_back
+    return frame
 
 
 def _decorates_resolved_view(call: Mapping[str, Any]) -> bool:
