@@ -2,7 +2,7 @@ import { toBinary } from "@bufbuild/protobuf";
 
 import type { Commit } from "./commit.js";
 import { aroundSend, type Operation } from "./hook.js";
-import { loggingWarnings } from "./notices.js";
+import { INBOX_TABLES, install, OUTBOX_TABLES } from "./install.js";
 import { CANCEL, EVENT, MESSAGE, OUTBOX, SIGNAL, START } from "./options.js";
 import { runnerOf, type Database } from "./outbox/adapters.js";
 import { inserterOf } from "./outbox/insert.js";
@@ -11,7 +11,6 @@ import { SCHEMA } from "./outbox/schema.js";
 import type { MessageOptions } from "./queue.js";
 import { addCommitHeaders, commitRequest } from "./requests.js";
 import type { CancelOptions, SignalOptions, StartOptions } from "./saga.js";
-import { SCHEMA as INBOX_SCHEMA } from "./saga/schema.js";
 import { wholeInRange } from "./time.js";
 import type { EventOptions } from "./topic.js";
 import { CommitRequestSchema } from "./wire.js";
@@ -121,5 +120,5 @@ export class Outbox {
 export async function installSchema(database: Database): Promise<void> {
   const run = runnerOf(database);
   // A statement for each, since a running handler may hold a lock on one table and wait for the other.
-  for (const schema of [INBOX_SCHEMA, SCHEMA]) await loggingWarnings(database, () => run(schema, []));
+  for (const tables of [INBOX_TABLES, OUTBOX_TABLES]) await install(tables, (sql) => run(sql, []));
 }

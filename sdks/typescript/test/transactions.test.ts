@@ -243,13 +243,15 @@ it("an install hides no inbox, and only warns while older tables are in use", as
   const writer = new pg.Client({ connectionString });
   await writer.connect();
   try {
+    const warn = t.mock.method(console, "warn", () => undefined);
     await installSchema(writer);
+    assert.equal(warn.mock.callCount(), 0);
     await writer.query(
       "DROP INDEX ticketrail_inbox_age; DROP TRIGGER ticketrail_outbox_order ON ticketrail_outbox; CREATE SCHEMA app",
     );
     await writer.query("BEGIN; DELETE FROM ticketrail_inbox; DELETE FROM ticketrail_outbox");
-    const warn = t.mock.method(console, "warn", () => undefined);
-    await installSchema(own);
+    // As with an ORM, no notice of PostgreSQL comes through this.
+    await installSchema({ query: (text, values) => own.query(text, values) });
     assert.match(
       warn.mock.calls.map((call) => String(call.arguments[0])).join(),
       /inbox is pruned without an index.*outbox is not upgraded/,

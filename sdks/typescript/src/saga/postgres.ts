@@ -1,5 +1,5 @@
 import { ConfigError } from "../errors.js";
-import { loggingWarnings } from "../notices.js";
+import { INBOX_TABLES, install } from "../install.js";
 import { checkOptions, checkTransaction, INBOX, warnOnConsole } from "../options.js";
 import { DAY_MS, inRange, now, sleep } from "../time.js";
 import type { Job } from "../worker/job.js";
@@ -105,7 +105,7 @@ export class PostgresInbox<Db = PostgresConnection> {
   /** Creates the table and its index, unless they exist. */
   async createTable(): Promise<void> {
     await Transaction.run(this.#pool, (transaction) =>
-      loggingWarnings(transaction.db, () => transaction.query(SCHEMA, undefined, INSTALL_MS)),
+      install(INBOX_TABLES, async (sql) => (await transaction.query(sql, undefined, INSTALL_MS)).rows),
     );
   }
 
