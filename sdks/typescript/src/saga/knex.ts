@@ -6,6 +6,7 @@ import { within } from "../time.js";
 import { TaskError } from "../worker/task.js";
 import { isolationOf, type Isolation } from "./isolation.js";
 import type { PostgresConnection } from "./postgres.js";
+import { withUnused, type Session } from "./unused.js";
 
 /** How long it may take to open a connection of Knex's and to read its settings. */
 const LOOKUP_MS = 15_000;
@@ -16,11 +17,9 @@ const SEARCHED_MAX = 1_000;
 const IDENTITY = `SELECT current_database()::text AS database, session_user::text AS login,
   extract(epoch FROM pg_postmaster_start_time())::text AS started`;
 /** No role: it would come without the application's own settings that its row-level security reads. */
-const COPIED = `pg_settings WHERE name IN
-  ('default_transaction_isolation', 'default_transaction_read_only', 'statement_timeout', 'lock_timeout', 'search_path')`;
-const SETTINGS = `SELECT name, current_setting(name) AS value, source FROM ${COPIED} ORDER BY name`;
-/** Hides what a request has SET on a used connection, until the end of the query that this begins. */
-const AS_OPENED = `SELECT set_config(name, NULL, true) FROM ${COPIED};`;
+const SETTINGS = `SELECT name, current_setting(name) AS value, source FROM pg_settings WHERE name IN
+  ('default_transaction_isolation', 'default_transaction_read_only', 'statement_timeout', 'lock_timeout', 'search_path')
+  ORDER BY name`;
 
 /** What a Knex transaction begun within another one has. */
 interface Nested {
@@ -36,7 +35,7 @@ interface KnexClient {
   logger?: object;
   pool?: unknown;
   transaction(work: (tx: KnexTransaction) => unknown, ...rest: unknown[]): Nested;
-  raw<Result = { rows: unknown[] }>(sql: string): PromiseLike<Result>;
+  raw(sql: string): ReturnType<Session["query"]>;
   acquireConnection(): Promise<unknown>;
   destroy(): Promise<unknown>;
 }
@@ -60,8 +59,10 @@ interface Identity {
   started: string;
 }
 
-interface Settings {
-  rows: { name: string; value: string; source: string }[];
+interface Setting {
+  name: string;
+  value: string;
+  source: string;
 }
 
 export function isKnex(tx: unknown): tx is KnexTransaction {
@@ -123,6 +124,9 @@ export class KnexSettings {
 }
 
 async function lookUp(client: KnexClient, connection: PostgresConnection): Promise<OwnSettings> {
+  const { connectionPool } = client.config;
+  const unused = withUnused(connectionPool, (session) => setFor(session, connection));
+  if (unused) return settingsOf(await unused);
   // A transaction has no link to its pool. This one is made in the same way, and is unused unless it is a `connectionPool`.
   const own = new (client.constructor as new (config: object) => KnexClient)({
     ...client.config,
@@ -130,21 +134,31 @@ async function lookUp(client: KnexClient, connection: PostgresConnection): Promi
   });
   if (!own.pool) {
     const schemas = [client.config.searchPath || []].flat().map((name) => `"${name.replaceAll('"', '""')}"`);
-    return settingsOf(schemas.length > 0 ? { search_path: schemas.join(", ") } : {});
+    return settingsOf(schemas.length > 0 ? [{ name: "search_path", value: schemas.join(", ") }] : []);
   }
   try {
-    const [ours, theirs] = [await connection.query(IDENTITY), await own.raw(IDENTITY)].map(({ rows }) => rows[0] as Identity);
-    requireSame(ours!, theirs!);
-    const { rows } = client.config.connectionPool
-      ? (await own.raw<[unknown, Settings]>(AS_OPENED + SETTINGS))[1]
-      : await own.raw<Settings>(SETTINGS);
-    // Only what was set for Knex. Its defaults must not replace what was set for the inbox's pool.
-    const sources = ["client", "session", ...(ours!.login === theirs!.login ? [] : ["user", "database user"])];
-    const set = rows.filter(({ source }) => sources.includes(source));
-    return settingsOf(Object.fromEntries(set.map(({ name, value }) => [name, value])));
+    const set = await setFor({ query: (sql) => own.raw(sql) }, connection);
+    return settingsOf(connectionPool ? await asOpened(set, connection) : set);
   } finally {
     await own.destroy();
   }
+}
+
+/** Only what was set for Knex. Its defaults must not replace what was set for the inbox's pool. */
+async function setFor(knex: Session, inbox: Session): Promise<Setting[]> {
+  const [ours, theirs] = [await inbox.query(IDENTITY), await knex.query(IDENTITY)].map(({ rows }) => rows[0] as Identity);
+  requireSame(ours!, theirs!);
+  const sources = ["client", "session", ...(ours!.login === theirs!.login ? [] : ["user", "database user"])];
+  return ((await knex.query(SETTINGS)).rows as Setting[]).filter(({ source }) => sources.includes(source));
+}
+
+/** On a used connection, a SET may be that of a connect hook or of one request. It can be neither copied nor ignored. */
+async function asOpened(set: Setting[], inbox: Session): Promise<Setting[]> {
+  const ours = new Map(((await inbox.query(SETTINGS)).rows as Setting[]).map(({ name, value }) => [name, value]));
+  const unclear = set.find(({ name, value, source }) => source === "session" && ours.get(name) !== value);
+  if (!unclear) return set.filter(({ source }) => source !== "session");
+  const text = `expected Knex's connectionPool to have the inbox's ${unclear.name}, but it is set to ${unclear.value}`;
+  throw TaskError.retry("ROLLED_BACK", `${text}; give both one pool`);
 }
 
 function requireSame(ours: Identity, theirs: Identity): void {
@@ -153,7 +167,8 @@ function requireSame(ours: Identity, theirs: Identity): void {
   throw TaskError.retry("ROLLED_BACK", `expected Knex on the inbox's database ${ours.database}, but it is set up for ${other}`);
 }
 
-function settingsOf(all: Record<string, string>): OwnSettings {
+function settingsOf(set: Omit<Setting, "source">[]): OwnSettings {
+  const all = Object.fromEntries(set.map(({ name, value }) => [name, value]));
   const { default_transaction_isolation: level, default_transaction_read_only: readOnly, ...others } = all;
   return {
     isolation: level === undefined ? undefined : isolationOf(level),

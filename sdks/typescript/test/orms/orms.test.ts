@@ -447,6 +447,33 @@ it("a handler has what Knex's connectionPool opens with, and not what a request 
   assert.deepEqual((await web.query(PATH_AND_LEVEL)).rows[0].all, ["request", "serializable"]);
 });
 
+it("a handler has what the connect hooks of Knex's connectionPool set, or is refused", async (t) => {
+  await pool.query("CREATE SCHEMA hooked");
+  const SET = "SET search_path TO hooked; SET default_transaction_isolation TO serializable";
+  const hook = (db: pg.ClientBase, done?: (error?: Error) => void) => db.query(SET).then(() => done?.(), done);
+  const config = { connectionString: url, max: 1 };
+  const pools = [{ onConnect: hook }, { verify: hook }, {}].map((hooks) => new pg.Pool({ ...config, ...hooks }));
+  pools[2].on("connect", hook);
+  const other = createKnex({ client: "pg", connection: url, pool: { min: 0, max: 1, afterCreate: hook } });
+  t.after(() => Promise.all([other.destroy(), ...pools.map((web) => web.end())]));
+  const seenWith = (queue: string, connectionPool: unknown) =>
+    handled(
+      knexWith(t, { connectionPool } as Knex.Config),
+      queue,
+      async (_, __, tx) => (await tx.raw(PATH_AND_LEVEL)).rows[0].all,
+    );
+
+  const unknown = { connect: () => pools[0].connect() };
+  assert.match(failureOf(await seenWith("knex.unknown", unknown)), /^ROLLED_BACK .*set to serializable; give both one pool/);
+  // What a request leaves behind does not count.
+  await Promise.all([other.raw("SET search_path TO public"), ...pools.map((web) => web.query("SET search_path TO public"))]);
+  for (const [index, web] of [...pools, other.client.pool].entries()) {
+    assert.deepEqual(await seenWith(`knex.hooked-${index}`, web), { state: "acked", output: ["hooked", "serializable"] });
+  }
+  await pools[0].query("RESET ALL");
+  assert.deepEqual(await seenWith("knex.unset", unknown), { state: "acked", output: ["public", "read committed"] });
+});
+
 it("a wrapped transaction has Knex's settings, and a hidden one runs with a warning", async (t) => {
   await pool.query("CREATE SCHEMA wrapped");
   const knex = createKnex({ client: "pg", connection: { connectionString: url, options: SERIALIZABLE }, searchPath: "wrapped" });
