@@ -2,6 +2,7 @@
 // and Valibot, and runs none of the user's checks or transforms.
 
 import type { Form } from "./numbers.js";
+import { adoptJson } from "./zod-json.js";
 
 /** The fields of a definition that matter here, in any of those libraries. Where they hold schemas, they are `object`s. */
 interface Definition {
@@ -34,6 +35,7 @@ interface Definition {
   value?: unknown;
   values?: object;
   literal?: unknown;
+  fallback?: unknown;
 }
 
 type Fields = Record<string, object>;
@@ -47,14 +49,19 @@ const UNTYPED: Definition = { type: "untyped" };
 const FUNCTION: Definition = { type: "function" };
 /** A later step of a pipe may take the value, or a part of it, as something other than a double. */
 const PIPED: Definition = { type: "piped" };
+/** A later step of a pipe takes the value as a `number` that is an integer. */
+const TO_INTEGER: Definition = { type: "toInteger" };
+/** A fallback may replace the value, or a later step may convert it. So a bigint in place of a number need not be an error. */
+const LENIENT: Definition = { type: "lenient" };
 
 const OBJECTS = new Set(["object", "loose_object", "strict_object", "object_with_rest"]);
 const TUPLES = new Set(["tuple", "loose_tuple", "strict_tuple", "tuple_with_rest"]);
 const LITERALS = new Set(["literal", "enum", "nativeenum", "picklist"]);
 const UNIONS = new Set(["union", "discriminatedunion", "variant", "intersect"]);
 const STRINGS = new Set(["string", "template_literal"]);
-const OTHERS = ["array", "record", "boolean", "null", "undefined", "void", "never"];
-const TYPED = new Set([...OBJECTS, ...TUPLES, ...LITERALS, ...STRINGS, ...OTHERS]);
+const OTHERS = ["boolean", "null", "undefined", "void", "never"];
+const HOLDERS = new Set([...OBJECTS, ...TUPLES, "array", "record"]);
+const TYPED = new Set([...HOLDERS, ...LITERALS, ...STRINGS, ...OTHERS]);
 
 const known = new WeakMap<object, Declared>();
 
@@ -78,12 +85,25 @@ export function formOf(types: Declared): Form {
   const forms = new Set(types.flatMap(formsOf));
   const [isConverted, isPiped] = [types.includes(FUNCTION), types.includes(PIPED)];
   if (forms.size === 0) return "untyped";
-  if (forms.has("bigint")) return forms.size > 1 ? "untyped" : isConverted ? "bigintIfLarge" : "bigint";
+  if (forms.size === 1 && forms.has("bigint")) {
+    if (types.includes(TO_INTEGER)) return isConverted ? "unrounded" : "bigintIfUnrounded";
+    return isConverted ? "bigintIfLarge" : "bigint";
+  }
+  if (mayLoseBigint(types, forms)) return "unrounded";
+  if (forms.has("bigint")) return "untyped";
   if (forms.has("untyped")) return isPiped ? "unrounded" : "untyped";
   if (forms.size > 1) return "unrounded";
   if (forms.has("integer")) return isConverted ? "unrounded" : "integer";
-  // What may be a string or a number is often an id, or any JSON.
+  // What may be a string or a number is often an id.
   return forms.has("double") && !isPiped && !types.some((type) => STRINGS.has(nameOf(type))) ? "double" : "unrounded";
+}
+
+/** Whether a number type may round a bigint, or hide that it has rejected one, where another type would take it. */
+function mayLoseBigint(types: Declared, forms: Set<Form>): boolean {
+  if (!forms.has("bigint") && !forms.has("untyped")) return false;
+  if (types.includes(TO_INTEGER) || (types.includes(FUNCTION) && forms.has("integer"))) return true;
+  const hasNumber = [...forms].some((form) => form !== "bigint" && form !== "untyped");
+  return hasNumber && types.some((type) => type === LENIENT || (type.coerce && nameOf(type) === "number"));
 }
 
 function formsOf(type: Definition): Form[] {
@@ -115,16 +135,22 @@ function typesOf(schema: object | null | undefined): Declared {
   if (!types) {
     // A lazy schema may lead back to itself.
     known.set(schema, [UNTYPED]);
-    known.set(schema, (types = unwrapped(definitionOf(schema))));
+    const type = definitionOf(schema);
+    types = adoptJson(schema) ? [UNTYPED] : [...unwrapped(type), ...(hasFallback(type) ? [LENIENT] : [])];
+    known.set(schema, types);
   }
   return types;
+}
+
+function hasFallback(type: Definition): boolean {
+  return nameOf(type) === "catch" || type.fallback !== undefined || (type.pipe ?? []).some(hasFallback);
 }
 
 function unwrapped(type: Definition): Declared {
   const name = nameOf(type);
   if (type.pipe && !(name === "number" && isInteger(type))) {
     const steps = stepsOf(type);
-    return [...piped(steps.filter(({ kind }) => kind === "schema")), ...(steps.some(isIntegerStep) ? [PIPED] : [])];
+    return [...piped(steps.filter(({ kind }) => kind === "schema")), ...(steps.some(isIntegerStep) ? [PIPED, TO_INTEGER] : [])];
   }
   if (name === "number" || name === "bigint" || name === "date") return [type];
   if (name === "pipe" || name === "pipeline") return piped([type.in, type.out]);
@@ -142,15 +168,19 @@ function unwrapped(type: Definition): Declared {
 /** The first schema of a pipe decides, unless it takes anything. */
 function piped(schemas: (object | undefined)[]): Declared {
   const steps = schemas.map(typesOf);
-  const first = steps.findIndex((types) => types.some((type) => type !== UNTYPED));
+  const first = steps.findIndex((types) => types.some((type) => type !== UNTYPED && type !== LENIENT));
   if (first < 0) return [UNTYPED];
   const later = schemas.slice(first + 1).filter((schema) => schema && nameOf(definitionOf(schema)) !== "transform");
   const isPiped = later.some((schema) => formOf(typesOf(schema)) !== "double");
-  return [...(first > 0 ? [FUNCTION] : []), ...steps[first]!, ...(isPiped ? [PIPED] : [])];
+  const marks = later.flatMap(typesOf).flatMap((type) => {
+    if (type === TO_INTEGER || isInteger(type)) return [TO_INTEGER];
+    return type === LENIENT || HOLDERS.has(nameOf(type)) ? [LENIENT] : [];
+  });
+  return [...(first > 0 ? [FUNCTION] : []), ...steps[first]!, ...(isPiped ? [PIPED] : []), ...marks];
 }
 
 function partOf(type: Definition, holder: object, key: string): Declared {
-  if (type === UNTYPED || type === FUNCTION || type === PIPED) return [type];
+  if ([UNTYPED, FUNCTION, PIPED, TO_INTEGER, LENIENT].includes(type)) return [type];
   const name = nameOf(type);
   const others = type.unknownKeys === "passthrough" || name.startsWith("loose_") ? UNTYPED : (type.catchall ?? type.rest);
   if (Array.isArray(holder)) {

@@ -7,31 +7,38 @@ import { exactInteger, keepsDigits, parseWith, type Places } from "./json.js";
 /**
  * - `untyped`: as without a schema.
  * - `double`: the nearest number.
- * - `integer` and `bigint`: the exact value. What would only pass for one by being rounded is NaN, which the schema rejects.
- * - `bigintIfLarge`: for a function that makes a bigint, and may expect a number. It gets a bigint only beyond 2^53.
  * - `unrounded`: for a number that may be an id. An integer that a double would write with other digits fails the body.
+ * - `integer`: the same. A fraction that would pass for an integer by being rounded is NaN, which the schema rejects.
+ * - `bigint`: the exact value, and NaN for such a fraction.
+ * - `bigintIfUnrounded`: the same, for a bigint that later becomes a number. It fails the body where `unrounded` does.
+ * - `bigintIfLarge`: for a function that makes a bigint, and may expect a number. It gets a bigint only beyond 2^53.
  */
-export type Form = "untyped" | "double" | "integer" | "bigint" | "bigintIfLarge" | "unrounded";
+export type Form = "untyped" | "double" | "integer" | "bigint" | "bigintIfUnrounded" | "bigintIfLarge" | "unrounded";
 
 /** A parsed body, and what has become of its numbers. */
 export interface Reading {
   value: unknown;
   /** The texts of those that are NaN in it. */
   withheld: string[];
-  /** The texts of the integers that a double has changed, by the value of that double. */
-  rounded: Map<bigint, string>;
+  /** The texts of the integers that a double has changed, by the value of that double as a bigint, and as its digits. */
+  rounded: Map<bigint | string, string>;
 }
 
 export function readNumbers<P>(text: string, places: Places<P>, formAt: (place: P, token: string) => Form): Reading {
-  const [withheld, rounded, given] = [[] as string[], new Map<bigint, string>(), new Set<unknown>()];
+  const [withheld, rounded, given] = [[] as string[], new Map<bigint | string, string>(), new Set<unknown>()];
   const value = parseWith(text, places, (number, token, place, holder) => {
     const form = formAt(place, token);
     const read = form === "untyped" && !keepsDigits(token) ? exactInteger(token, holder) : inForm(form, number, token);
     if (typeof read === "bigint") given.add(read);
     else if (Number.isNaN(read)) withheld.push(token);
-    else if (isLarge(read) && integerIn(token) !== BigInt(read)) rounded.set(BigInt(read), token);
+    const isDouble = typeof read === "number" ? isLarge(read) : form === "bigintIfUnrounded";
+    if (isDouble && integerIn(token) !== BigInt(number)) {
+      rounded.set(BigInt(number), token);
+      if (form !== "double") rounded.set(String(BigInt(number)), token);
+    }
     return read;
   });
+  if (rounded.size > 0) for (const [digits] of text.matchAll(/-?\d{16,}/g)) given.add(digits);
   for (const integer of rounded.keys()) if (given.has(integer)) rounded.delete(integer);
   return { value, withheld, rounded };
 }
@@ -40,7 +47,7 @@ export function readNumbers<P>(text: string, places: Places<P>, formAt: (place: 
 export function roundedIn(result: unknown, { rounded }: Reading): string | undefined {
   const parts = new Set(rounded.size > 0 ? [result] : []);
   for (const part of parts) {
-    if (typeof part === "bigint" && rounded.has(part)) return rounded.get(part);
+    if ((typeof part === "bigint" || typeof part === "string") && rounded.has(part)) return rounded.get(part);
     if (typeof part !== "object" || part === null || ArrayBuffer.isView(part)) continue;
     for (const inner of types.isMap(part) || types.isSet(part) ? part : Object.values(part)) parts.add(inner);
   }
@@ -51,15 +58,14 @@ function inForm(form: Form, number: number, token: string): number | bigint {
   if (form === "untyped" || form === "double") return number;
   if (form === "bigintIfLarge") return isLarge(number) ? (integerIn(token) ?? number) : number;
   const exact = integerIn(token);
-  if (form === "unrounded") {
-    if (exact === undefined || exact === integerIn(String(number))) return number;
+  if (exact === undefined) return form !== "unrounded" && Number.isInteger(number) ? NaN : number;
+  if (form === "bigint") return exact;
+  // That a double holds it is not enough: 2 ** 60 is 1152921504606846976, and is written as 1152921504606847000.
+  if (!Number.isSafeInteger(number) && !(keepsDigits(token) && exact === integerIn(String(number)))) {
     // A schema with a fallback would hide a NaN.
     throw new Error(`${token} would be rounded; declare its field as a bigint, or as a plain number`);
   }
-  if (exact === undefined) return Number.isInteger(number) ? NaN : number;
-  if (form === "bigint") return exact;
-  // 2 ** 60 is 1152921504606846976, and is written as 1152921504606847000. It stands for both.
-  return Number.isFinite(number) && (exact === BigInt(number) || exact === integerIn(String(number))) ? number : NaN;
+  return form === "bigintIfUnrounded" ? exact : number;
 }
 
 function isLarge(number: number): boolean {

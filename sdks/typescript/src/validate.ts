@@ -7,6 +7,7 @@ import { declaredAt, declaredBy, formOf } from "./declared.js";
 import { textOf } from "./errors.js";
 import { keepsDigits, type Places } from "./json.js";
 import { readNumbers, roundedIn, type Reading } from "./numbers.js";
+import { EXACT_INTEGERS } from "./zod-json.js";
 
 /** A schema has thrown its cause instead of judging the body, as when a refinement cannot reach a database. */
 export class SchemaFailure extends Error {}
@@ -60,7 +61,7 @@ function attempt<T>(schema: StandardSchema<T>, value: unknown): Validated<T> | P
 }
 
 interface Zod<T> {
-  safeParseAsync(value: unknown): Promise<{ data: T; error?: { issues: readonly Issue[] } }>;
+  safeParseAsync(value: unknown, parameters: object): Promise<{ data: T; error?: { issues: readonly Issue[] } }>;
 }
 
 /** Zod's `validate` first calls an async refinement without awaiting it. If that rejected, it would end the process. */
@@ -69,7 +70,8 @@ function validate<T>(schema: StandardSchema<T>, value: unknown): Validated<T> | 
   if ((standard as { vendor?: unknown }).vendor !== "zod" || !("safeParseAsync" in schema)) return standard.validate(value);
   // An async run of Zod 3 tries every branch of a union, even after one has matched. So it must be the second choice there.
   if (!("_zod" in schema)) return handlingPromises(() => standard.validate(value));
-  return (schema as Zod<T>).safeParseAsync(value).then(({ data, error }) => (error ? { issues: error.issues } : { value: data }));
+  const parsing = (schema as Zod<T>).safeParseAsync(value, EXACT_INTEGERS);
+  return parsing.then(({ data, error }) => (error ? { issues: error.issues } : { value: data }));
 }
 
 /** Marks the promises that `run` makes as handled. Whoever awaits one still gets its rejection. */

@@ -2,12 +2,14 @@
 
 import assert from "node:assert/strict";
 import { after, describe, it } from "node:test";
+import { inspect } from "node:util";
 import { deserialize, serialize } from "node:v8";
 
 import { MemoryInbox, progressOf, TaskError, type Call, type Codec, type Decode, type Task } from "@ticketrail/client";
 import { runHandler, runStep, TestServer } from "@ticketrail/client/testing";
 import * as v from "valibot";
 import { z } from "zod";
+import * as mini from "zod/mini";
 import { z as z3 } from "zod/v3";
 
 import { RUNNERS, type Declaration } from "./application.js";
@@ -240,7 +242,10 @@ it("a number has the type of its own branch, and its schema runs once", async ()
 it("an integer is rounded only for what is certainly a double", async () => {
   const id = z.union([z.string(), z.number()]);
   const unsure: Decode<unknown>[] = [
-    z.json(),
+    z3.number().int(),
+    z3.number().int().catch(0),
+    v.pipe(v.number(), v.integer()),
+    z3.union([z3.string(), z3.number().int()]).transform(String),
     id.transform(String),
     id.catch(0),
     z.number().pipe(z.coerce.string()),
@@ -262,11 +267,25 @@ it("an integer is rounded only for what is certainly a double", async () => {
   const twice = z3.object({ id: z3.number() }).pipe(z3.object({ id: z3.number().int() }));
   assert.equal(await decoded('{"id": 9007199254740993}', twice), "DECODE");
   assert.deepEqual(await decoded('{"id": 7, "unread": 9007199254740993}', twice), { id: 7 });
-  assert.equal(await decoded('{"a": [9007199254740993]}', z.json()), "DECODE");
-  assert.equal(await decoded("16.7983193277310924", z.json()), Number("16.7983193277310924"));
   for (const double of [z.number().pipe(z.number().positive()), z.union([z.number(), z.null(), z.literal("all")])]) {
     assert.equal(await decoded("9007199254740993", double), 2 ** 53);
   }
+});
+
+it("z.json() keeps an integer exact, also for a transform", async () => {
+  const [json, trace] = ['{"order": "a", "meta": {"ids": [1445078208190291969, 7, 0.5]}}', 1445078208190291969n];
+  const meta = { ids: [trace, 7, 0.5] };
+  for (const any of [z.json(), z.json().describe("anything").optional(), z.json().catch(null), mini.json()]) {
+    const Order = z.object({ order: z.string(), meta: any });
+    assert.deepEqual(await decoded(json, Order), { order: "a", meta });
+    const [order, id] = [Order.transform((body) => body.order), Order.transform((body) => inspect(body.meta))];
+    assert.deepEqual([await decoded(json, order), await decoded(json, id)], ["a", inspect(meta)]);
+  }
+  const any = z.json();
+  assert.equal(await decoded(String(trace), any), trace);
+  assert.equal(await decoded("16.7983193277310924", any), Number("16.7983193277310924"));
+  // The program's own parses are as before.
+  assert.deepEqual([any.safeParse(trace).success, (await any.safeParseAsync([trace])).success], [false, false]);
 });
 
 it("a number or a boolean tells the branches of a union apart", async () => {
