@@ -3,9 +3,9 @@
 //! A command runs in a process group of its own. However it ends, the whole group gets SIGTERM, then SIGKILL, and is gone before
 //! [`Group::supervise`] returns. Only then may its lease be given up.
 //!
-//! - [`children`]: starts commands, and collects the exit status of every child;
+//! - `children`: starts commands, and collects the exit status of every child;
 //! - [`gate`]: holds a command back until the guard knows it;
-//! - [`guard`]: ends the groups if `rail` cannot; [`signals`]: the signals that ask `rail` to stop.
+//! - [`guard`]: ends the groups if `rail` cannot; `signals`: the signals that ask `rail` to stop.
 
 mod children;
 pub mod gate;

@@ -1,7 +1,7 @@
 //! `rail work`: runs a command for each message, or posts it to a web service.
 //!
-//! - [`metadata`]: what both learn of a message;
-//! - [`exec`], with its [`environment`]; [`post`], with its [`request_headers`] and its [`endpoint`].
+//! - `metadata`: what both learn of a message;
+//! - `exec`, with its `environment`; `post`, with its `request_headers` and its `endpoint`.
 
 mod endpoint;
 mod environment;
