@@ -17,6 +17,7 @@ from django.core.handlers.base import BaseHandler
 from django.db import connection, connections, transaction
 from django.db.models.signals import post_delete, post_save
 from django.http import HttpRequest
+from django.urls import ResolverMatch
 from django.utils import timezone
 
 from shop.models import LedgerEntry
@@ -185,7 +186,10 @@ def test_a_view_enqueues_with_atomic_requests_in_any_order(node: Server, monkeyp
             for alias in order:
                 patch.setitem(connections[alias].settings_dict, "ATOMIC_REQUESTS", True)
             patch.setattr(connections, "settings", {alias: connections[alias].settings_dict for alias in order})
-            BaseHandler().make_view_atomic(view)(HttpRequest())
+            # Django's handler sets this before it calls a view.
+            request = HttpRequest()
+            request.resolver_match = ResolverMatch(view, (), {})
+            BaseHandler().make_view_atomic(view)(request)
     assert kinds_after(node, minutes=1) == ["at once", "at once", "on commit", "on commit"]
 
 
