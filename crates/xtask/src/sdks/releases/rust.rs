@@ -28,6 +28,7 @@ pub(super) fn run(
     let mut all = Tally::default();
     for release in releases {
         upgrade::unpack(workspace, release, &released)?;
+        update_mocks(workspace, release, &released)?;
         let mut lines = Vec::new();
         for (folder, verb, kind) in [("tests", "test", "--test"), ("examples", "build", "--example")] {
             let own = today.join(CRATE).join(folder);
@@ -52,6 +53,17 @@ pub(super) fn run(
         all.add(judge(&lines, &listed_for(&list, release.name)?).of(&format!("{CRATE}, {}", release.name)));
     }
     Ok(all)
+}
+
+/// A release's mock servers implement the generated services, which grow. A diff adds what they lack, and changes no assertion.
+fn update_mocks(workspace: &Workspace, release: Release, tree: &Path) -> Result<(), String> {
+    let diff = workspace.root().join(CRATE).join(format!("tests/mocks/{}.diff", release.name));
+    if diff.is_file() {
+        // Inside another repository, git would skip these paths.
+        git(tree, &["init", "--quiet"])?;
+        git(tree, &["apply", &diff.to_string_lossy()])?;
+    }
+    Ok(())
 }
 
 /// The name of the program whose root is `file`.
