@@ -9,9 +9,12 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"google.golang.org/protobuf/runtime/protoimpl"
 )
 
 var errLossy = errors.New("JSON would change it")
@@ -50,28 +53,44 @@ func findLoss(v reflect.Value) (err error) {
 			}
 		}
 	case reflect.Struct:
-		return findLossInFields(v, true)
+		var exports, hides bool
+		if exports, hides, err = findLossInFields(v); hides && !exports {
+			return fmt.Errorf("%v has no exported field, and would become {}", v.Type())
+		}
 	}
 	return err
 }
 
-func findLossInFields(v reflect.Value, needsExported bool) (err error) {
+// findLossInFields also reports whether the struct, with those that it embeds, has an exported field, and unexported data.
+// As in encoding/json, a type that is embedded within itself counts once.
+func findLossInFields(v reflect.Value, outer ...reflect.Type) (exports, hides bool, err error) {
+	if slices.Contains(outer, v.Type()) {
+		return false, false, nil
+	}
 	for i := 0; i < v.NumField() && err == nil; i++ {
-		field := v.Type().Field(i)
-		needsExported = needsExported && !field.IsExported() && !field.Anonymous
-		if inner := reflect.Indirect(v.Field(i)); field.Tag.Get("json") == "-" {
-			continue
-		} else if field.Anonymous && inner.Kind() == reflect.Struct {
-			// An embedded mutex, for one, is not meant to be sent.
-			err = findLossInFields(inner, false)
-		} else if field.IsExported() {
-			err = findLoss(v.Field(i))
+		field, inner := v.Type().Field(i), reflect.Indirect(v.Field(i))
+		if field.Anonymous && !inner.IsValid() {
+			inner = reflect.Zero(field.Type.Elem())
+		}
+		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		switch isEmbedded := field.Anonymous && inner.Kind() == reflect.Struct; {
+		case isEmbedded && inner.Type().PkgPath() == "sync":
+			// A mutex is no data.
+		case field.Type == reflect.TypeFor[protoimpl.MessageState]():
+			// Nor is this part of each protobuf message.
+		case name == "-" && (field.IsExported() || field.Anonymous):
+			exports = true
+		case isEmbedded && name == "":
+			var innerExports, innerHides bool
+			innerExports, innerHides, err = findLossInFields(inner, append(outer, v.Type())...)
+			exports, hides = exports || innerExports, hides || innerHides
+		case field.IsExported() || isEmbedded:
+			exports, err = true, findLoss(v.Field(i))
+		default:
+			hides = hides || !v.Field(i).IsZero()
 		}
 	}
-	if needsExported && !v.IsZero() {
-		return fmt.Errorf("%v has no exported field, and would become {}", v.Type())
-	}
-	return err
+	return exports, hides, err
 }
 
 func encodesItself(t reflect.Type) bool {

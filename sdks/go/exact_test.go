@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"google.golang.org/protobuf/types/known/emptypb"
 )
 
 func TestAValueThatJSONWouldChangeIsRefused(t *testing.T) {
@@ -20,7 +22,28 @@ func TestAValueThatJSONWouldChangeIsRefused(t *testing.T) {
 		Empty struct{}
 		Raw   json.RawMessage
 	}
-	for _, value := range []any{hidden{7}, []any{&hidden{7}}, map[string]string{"name": "a\xffb"}, *big.NewInt(7)} {
+	type tagged struct {
+		hidden `json:"price"`
+	}
+	type node struct {
+		*node
+		*locked
+		Empty struct{}
+	}
+	reply := &emptypb.Empty{}
+	reply.Reset()
+	same(t, "an empty protobuf message", checkEncoded(reply, []byte("{}")), nil)
+	cycle := &node{}
+	cycle.node, cycle.locked = cycle, nil
+	same(t, "a struct that embeds itself", checkEncoded(cycle, []byte("{}")), nil)
+	type guarded struct {
+		*sync.Mutex
+		cents int
+	}
+	for _, value := range []any{
+		hidden{7}, []any{&hidden{7}}, map[string]string{"name": "a\xffb"}, *big.NewInt(7), &guarded{cents: 7}, struct{ hidden }{hidden{7}},
+		tagged{hidden{7}},
+	} {
 		_, _, err := bodies{}.encode(value)
 		same(t, fmt.Sprintf("%T is refused", value), err != nil, true)
 	}
