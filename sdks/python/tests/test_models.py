@@ -70,6 +70,7 @@ def unchanged(value: Any) -> Any:
     return value
 
 
+CENTS = Annotated[Decimal, Field(decimal_places=2)]
 TAGGED = '[{"kind":"priced","value":#},{"kind":"measured","value":#}]'
 # The field's type, its JSON, and what is read.
 FIELDS: dict[str, tuple[Any, str, Any]] = {
@@ -111,6 +112,18 @@ LAX_FIELDS: dict[str, tuple[Any, str, Any]] = {
     "rounded-before": (Annotated[Decimal, BeforeValidator(lambda number: round(number, 2))], "#", Decimal("1.23")),
     "passed-on-before": (Annotated[Decimal, BeforeValidator(lambda number: number)], "#", EXACT),
     "wrapped": (Annotated[Decimal, WrapValidator(lambda number, inner: -inner(number))], "#", -EXACT),
+    "rounded-to-an-integer": (Annotated[int, BeforeValidator(lambda number: round(number))], "0." + "9" * 20, 1),
+    "cut-to-an-integer": (Annotated[int, BeforeValidator(lambda number: int(number))], "2." + "9" * 20, 2),
+    "printed-double-as-text": (Annotated[str, BeforeValidator(lambda number: str(number))], "19.989999999999998", "'19.99'"),
+    "scaled-to-an-integer": (
+        Annotated[int, BeforeValidator(lambda number: int(Decimal(str(number)) * 10**18))],
+        "1.000000000000000001",
+        10**18 + 1,
+    ),
+    "not-omitted": (list[pydantic.OnErrorOmit[Annotated[Decimal, Field(ge=EXACT)]]], "[#]", [EXACT]),
+    "printed-double-not-omitted": (list[pydantic.OnErrorOmit[CENTS]], "[19.989999999999998]", [Decimal("19.99")]),
+    "printed-double": (tuple[CENTS, Decimal], "[19.989999999999998,#]", (Decimal("19.99"), EXACT)),
+    "printed-double-without-a-limit": (Decimal, "19.989999999999998", Decimal("19.989999999999998")),
     "deque": (deque[Decimal], "[#]", deque([EXACT])),
     "untagged": (list[Priced | Measured], TAGGED, FIELDS["tagged"][2]),
     "extra-or-decimal": (Priced | Open, '{"value":#}', Open(value=DOUBLE)),
@@ -151,6 +164,33 @@ def test_a_model_is_validated_once_and_as_json() -> None:
 
     payment = read(Payment, f'{{"amount":#,"fee":0.5,"due":"2030-01-01","id":"{UUID(int=1)}"}}')
     assert (payment.amount, payment.id, runs) == (EXACT - Decimal("0.5"), UUID(int=1), [EXACT])
+
+
+@pytest.mark.parametrize("other", [str, UUID | str])
+@pytest.mark.parametrize("convert", [lambda number: int(number * 10**18), lambda number: f"{number} ETH"])
+def test_what_a_validator_makes_of_a_decimal_has_all_its_digits(other: Any, convert: Any) -> None:
+    amount = Annotated[Decimal, BeforeValidator(unchanged), AfterValidator(convert)]
+    model = pydantic.create_model("Holder", id=(other, ...), amount=(amount, ...))
+    assert read(model, f'{{"id":"{UUID(int=1)}","amount":#}}').amount == convert(EXACT)
+
+
+def test_an_unread_fraction_changes_no_validators_result() -> None:
+    cents = Annotated[int, AfterValidator(lambda number, info: number * 100 if info.mode == "json" else number)]
+    first: Any = {"first": pydantic.model_validator(mode="before")(unchanged)}
+    assert read(pydantic.create_model("Holder", cents=(cents, ...), __validators__=first), '{"cents":5,"unread":#}').cents == 500
+
+
+def test_a_default_may_differ_in_each_validation() -> None:
+    clamped = Annotated[Decimal, BeforeValidator(lambda number: max(number, 0))]
+    serial = Field(default_factory=iter([0, 1, 2, 0, *range(100)]).__next__)
+    assert read(pydantic.create_model("Holder", v=(clamped, ...), serial=(int, serial)), '{"v":#}').v == EXACT
+
+
+def test_many_lines_may_each_have_an_untyped_copy_of_their_decimal() -> None:
+    line = pydantic.create_model("Line", given=(Any, ...), net=(Decimal, ...))
+    model = pydantic.create_model("Holder", id=(UUID | str, ...), lines=(list[Annotated[line, BeforeValidator(unchanged)]], ...))
+    lines = ",".join(['{"given":#,"net":#}'] * 200)
+    assert read(model, f'{{"id":"{UUID(int=1)}","lines":[{lines}]}}').lines == [line(given=DOUBLE, net=EXACT)] * 200
 
 
 def test_a_validator_may_move_a_number() -> None:
@@ -203,5 +243,5 @@ def test_a_constraint_refuses_digits_that_a_double_lacks() -> None:
     with pytest.raises(ValueError, match="less than or equal to 1"):
         read(pydantic.create_model("Holder", v=(Decimal, Field(le=1))), '{"v":1.000000000000000001}')
     for kind in (Annotated[Decimal, Field(le=1), BeforeValidator(unchanged)], Annotated[int, BeforeValidator(unchanged)]):
-        with pytest.raises(ValueError, match=r"would lose digits|expected an integer"):
+        with pytest.raises(ValueError, match=r"would lose digits|a fractional part"):
             read(pydantic.create_model("Holder", v=(kind, ...)), '{"v":1.000000000000000001}')

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import math
+from collections.abc import Callable
 from decimal import Decimal
 from typing import Any
 
@@ -39,9 +41,21 @@ def rounds_to_other_integer(fraction: Fraction) -> bool:
     return fraction.is_integer() and exact(fraction) != int(fraction)
 
 
-def without_digits(value: Any) -> Any:
+def other_neighbour(fraction: Fraction) -> float:
+    """The exact value lies between its double and this one."""
+    is_above = exact(fraction).compare(Decimal(repr(fraction))) == 1
+    return math.nextafter(fraction, math.inf if is_above else -math.inf)
+
+
+def is_printed_double(fraction: Fraction) -> bool:
+    """Whether its text is a double of at most 12 digits, printed with more, as by `%.17g`. That is hardly ever chance."""
+    printed = Decimal(f"{fraction:.{len(exact(fraction).as_tuple().digits)}g}")
+    return exact(fraction) == printed and float(f"{fraction:.12g}") == fraction and not fraction.is_integer()
+
+
+def without_digits(value: Any, of: Callable[[Fraction], bool] = lambda _: True) -> Any:
     if isinstance(value, dict):
-        return {key: without_digits(inner) for key, inner in value.items()}
+        return {key: without_digits(inner, of) for key, inner in value.items()}
     if isinstance(value, list):
-        return [without_digits(inner) for inner in value]
-    return float(value) if isinstance(value, Fraction) else value
+        return [without_digits(inner, of) for inner in value]
+    return float(value) if isinstance(value, Fraction) and of(value) else value

@@ -41,9 +41,15 @@ def load_parsed(kind: Any, parsed: Any) -> Any:
     """`parsed` comes from `_digits.parse`."""
     reading = _Reading()
     prepared = reading.prepare(parsed, [dict(getattr(kind, "__pydantic_core_schema__", _ANY))])
-    if reading.in_doubt:
-        return _trials.validate(kind, prepared, reading.in_doubt)
-    return kind.model_validate_json(json.dumps(prepared))
+    try:
+        if reading.in_doubt:
+            return _trials.validate(kind, prepared, reading.in_doubt)
+        return kind.model_validate_json(json.dumps(prepared))
+    except ValueError:
+        if not reading.has_printed_double:
+            raise
+    # Some senders write the double 19.99 as 19.989999999999998, which a limit of two places refuses.
+    return load_parsed(kind, _digits.without_digits(parsed, _digits.is_printed_double))
 
 
 class _Reading:
@@ -51,6 +57,7 @@ class _Reading:
         self._definitions: dict[str, _Schema] = {}
         # The Fractions that are left, which a Decimal or an int may get as doubles.
         self.in_doubt: list[Fraction] = []
+        self.has_printed_double = False
 
     def prepare(self, value: Any, schemas: list[_Schema]) -> Any:
         if not isinstance(value, dict | list | Fraction):
@@ -70,10 +77,20 @@ class _Reading:
         double, exact = float(fraction), _digits.exact(fraction)
         misleads_int = _digits.rounds_to_other_integer(fraction) and not types.isdisjoint({"int", "code"})
         if misleads_int and "int" in types and types.isdisjoint({"float", "any", "decimal"}):
-            if exact != exact.to_integral_value():
-                raise ValueError(f"expected an integer, but got {fraction.text}")
-            return int(exact)
-        misleads_decimal = exact != Decimal(repr(double)) and not types.isdisjoint({"decimal", "code"})
+            if exact == exact.to_integral_value():
+                return int(exact)
+            # With a double that is no integer either, a validator can round it, and an int refuses it.
+            if "code" in types and not (neighbour := _digits.other_neighbour(fraction)).is_integer():
+                moved = Fraction(neighbour)
+                moved.text = fraction.text
+                self.in_doubt.append(moved)
+                return moved
+            raise ValueError(f"expected an integer, but got {fraction.text}")
+        is_printed = _digits.is_printed_double(fraction)
+        # A validator that makes text of a printed double expects its short form.
+        may_be_decimal = "decimal" in types or ("code" in types and not (is_printed and "str" in types))
+        misleads_decimal = may_be_decimal and exact != Decimal(repr(double))
+        self.has_printed_double |= misleads_decimal and is_printed
         if misleads_decimal and types <= {"decimal", "int", "none"}:
             return fraction.text
         if not misleads_decimal and not misleads_int:
@@ -88,7 +105,7 @@ class _Reading:
         if "config" in schema:
             allows_extras = schema["config"].get("extra_fields_behavior") == "allow"
         self._definitions.update((each["ref"], each) for each in (schema, *schema.get("definitions", ())) if "ref" in each)
-        if kind in _RUNS_FIRST or schema.get("custom_init") or callable(schema.get("discriminator")):
+        if kind in _RUNS_FIRST or schema.get("custom_init") or "on_error" in schema or callable(schema.get("discriminator")):
             yield _CODE
         if kind == "definition-ref":
             inner = [self._definitions.get(schema["schema_ref"], _CODE)]

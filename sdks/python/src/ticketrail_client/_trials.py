@@ -1,20 +1,20 @@
 """Validates a Pydantic model when its schema does not say whether a `Decimal` or an `int` gets a long fraction.
 
 Nothing is predicted here. Pydantic's own result, from doubles, fixes every type. There are two ways to get the digits into it,
-and the result of either counts only if it has those types:
+and either counts only if nothing but those digits changes the result:
 
 - The *twin* is validated from Python's objects, where a float can keep its digits. Unions may choose other members there.
+  Its *control* is validated in the same way without those digits, which shows what else differs from JSON.
 - The JSON is validated with fractions quoted. A quote is kept if it changes nothing but digits.
 """
 
 from __future__ import annotations
 
-import dataclasses
 import inspect
 import json
 import math
 from collections import deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from decimal import Decimal
 from typing import Any, NamedTuple
 
@@ -50,29 +50,37 @@ def validate(kind: Any, value: Any, fractions: list[Fraction]) -> Any:
             raise
         return twin.model
     numbers = {path for path, part in first.parts.items() if issubclass(part.kind, Decimal) or part in rounded_ints}
-    if not numbers:
-        return first.model
-    return _Search(kind, value, first, numbers).exact_model(fractions)
+    return _Search(kind, value, first, numbers, fractions).exact_model(fractions)
 
 
 class _Search:
-    def __init__(self, kind: Any, value: Any, first: _Result, numbers: set[_Path]) -> None:
+    def __init__(self, kind: Any, value: Any, first: _Result, numbers: set[_Path], fractions: list[Fraction]) -> None:
         """`numbers` are the places in `first` that may have lost digits."""
-        self._kind, self._value, self._first = kind, value, first
+        self._kind, self._value, self._first, self._numbers = kind, value, first, numbers
         self._twin = _twin(kind, value, strict=False)
         theirs = self._twin.parts if self._twin else {}
-        # Even where the twin has other types elsewhere, its Decimals say what ours must be. Its integers come from doubles.
-        self._known = {path: theirs[path] for path in numbers if path in theirs and issubclass(theirs[path].kind, Decimal)}
-        self._unknown = numbers - self._known.keys()
-        # Not all other parts: a default may be the time of day.
-        self._fixed = {path: part for path, part in first.parts.items() if theirs.get(path) == part and path not in self._unknown}
+        doubles = {id(fraction): _digits.parse(json.dumps(fraction).encode()) for fraction in fractions}
+        control = _twin(kind, _copy(value, doubles), strict=False)
+        again = self._from_json({}) or first
+        # Not all parts: a validator may add the time of day.
+        steady = {path for path, part in first.parts.items() if again.parts.get(path) == part}
+        agreed = {path for path in steady if control and control.parts.get(path) == first.parts[path]}
+        has_plain_floats = all(part.kind is not Fraction for part in theirs.values())
+        self._is_twin_alike = control is not None and self._has_same_types(control) and agreed == steady and has_plain_floats
+        # There the twin says what ours must be, whatever a validator has made of the digits. But its integers come from doubles.
+        rounded_ints = {path for path in numbers if first.parts[path].kind is int}
+        self._known = {path: theirs[path] for path in (agreed & theirs.keys()) - rounded_ints}
+        self._unknown = (numbers & steady) - self._known.keys()
+        self._fixed = {path: theirs[path] for path in steady - self._unknown if theirs.get(path) == first.parts[path]}
 
     def exact_model(self, fractions: list[Fraction]) -> Any:
+        # It comes first, since it also has the digits inside objects that cannot be compared.
+        if self._twin and self._is_twin_alike and not self._unknown:
+            return self._twin.model
         if self._is_exact(self._first, {}, fractions):
             return self._first.model
-        if self._twin and not self._unknown and self._has_same_types(self._twin):
-            return self._twin.model
-        seen = {abs(float(self._first.parts[path].text)) for path in (*self._known, *self._unknown)}
+        seen = {abs(float(self._first.parts[path].text)) for path in self._numbers}
+        fields = dict(_fields(self._value, ()))
         # The last group is tried first: the fractions that show in the result.
         groups = [[each for each in fractions if (abs(each) in seen) is shows] for shows in (False, True)]
         groups = [group for group in groups if group]
@@ -87,15 +95,19 @@ class _Search:
                 quotes = tried
                 if self._is_exact(result, quotes, fractions):
                     return result.model
+            elif len(names := sorted({fields[id(each)] for each in group})) > 1:
+                middle = names[len(names) // 2]
+                groups += [[each for each in group if (fields[id(each)] < middle) is before] for before in (False, True)]
             elif half := len(group) // 2:
-                groups += [group[half:], group[:half]]
+                # A field is likely to fare alike in all items of a list, so other fields are tried first.
+                groups[:0] = [group[half:], group[:half]]
         raise ValueError(f"expected exact numbers, but one of {self._kind.__name__} would lose digits; send it as a string")
 
     def _is_exact(self, result: _Result, quotes: dict[int, object], fractions: list[Fraction]) -> bool:
         """A number that the twin lacks is exact if it stays as it is when the remaining doubles move past their exact values."""
         if not self._known.items() <= result.parts.items():
             return False
-        moves = {id(fraction): _other_neighbour(fraction) for fraction in fractions if id(fraction) not in quotes}
+        moves = {id(fraction): _digits.other_neighbour(fraction) for fraction in fractions if id(fraction) not in quotes}
         if not self._unknown or not moves:
             return True
         moved = self._from_json(quotes | moves)
@@ -131,10 +143,16 @@ def _twin(kind: Any, value: Any, strict: bool | None) -> _Result | None:
         return None
 
 
-def _other_neighbour(fraction: Fraction) -> float:
-    """The exact value lies between its double and this one."""
-    is_above = _digits.exact(fraction).compare(Decimal(repr(fraction))) == 1
-    return math.nextafter(fraction, math.inf if is_above else -math.inf)
+def _fields(value: Any, keys: tuple[str, ...]) -> Iterator[tuple[int, tuple[str, ...]]]:
+    """The `id` of each Fraction, and the keys that lead to it."""
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield from _fields(inner, (*keys, key))
+    elif isinstance(value, list):
+        for inner in value:
+            yield from _fields(inner, keys)
+    elif isinstance(value, Fraction):
+        yield id(value), keys
 
 
 def _copy(value: Any, replacements: Mapping[int, object]) -> Any:
@@ -174,7 +192,10 @@ def _members(value: Any) -> Iterable[tuple[object, Any]]:
         return enumerate(value)
     if isinstance(value, set | frozenset):
         return enumerate(sorted(value, key=repr))
-    if dataclasses.is_dataclass(value) and not hasattr(value, "__dict__"):
-        return [(field.name, getattr(value, field.name, None)) for field in dataclasses.fields(value)]
-    names = () if inspect.ismodule(value) else ("__dict__", "__pydantic_extra__")
-    return [(name, held) for name in names if isinstance(held := getattr(value, name, None), dict)]
+    if not hasattr(value, "__dict__"):
+        slots = (name for base in type(value).__mro__ for name in vars(base).get("__slots__", ()))
+        return [(name, getattr(value, name, None)) for name in slots]
+    if isinstance(given := getattr(value, "__pydantic_fields_set__", None), set):
+        # A default has no digits of the message, and may be random.
+        return [*((name, inner) for name, inner in _members(vars(value)) if name in given), (None, value.__pydantic_extra__)]
+    return [] if inspect.ismodule(value) else [("__dict__", vars(value))]
