@@ -269,6 +269,20 @@ def test_an_unread_streamed_response_leaves_no_request_open(monkeypatch: pytest.
 
 
 @only_django
+def test_a_block_leaves_its_callers_locals_alone(stack: Django) -> None:
+    def create(email: str) -> dict[str, Any]:
+        fields = locals()
+        fields["email"] = email.lower()
+        with transaction.atomic():
+            explicit.__enter__()
+            explicit.__exit__(None, None, None)
+            return dict(fields)
+
+    explicit = transaction.atomic()
+    assert create("A@example.com") == {"email": "a@example.com", "explicit": explicit}
+
+
+@only_django
 def test_a_library_may_wrap_the_entry_of_a_block(stack: Django, monkeypatch: pytest.MonkeyPatch) -> None:
     def named(self: transaction.Atomic) -> None:
         enter(self)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import dis
 import inspect
 import itertools
 import re
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
-from types import FrameType
+from types import FrameType, FunctionType
 from typing import Any, NamedTuple
 
 from django.db import connections
@@ -57,7 +58,11 @@ class _Blocks(list[Any]):
 
 def _opener(block: Any, frame: FrameType) -> FrameType:
     """The first caller that was not handed the block, as `Atomic.__enter__` is, and what libraries wrap around that."""
-    while frame.f_back is not None:
+    # Before Python 3.13, a look at a function's variables overwrites its `locals()`. So this looks only for a wrapper.
+    enter = type(block).__enter__
+    if type(enter) is FunctionType and enter.__code__ is frame.f_code:
+        return frame.f_back or frame
+    while frame.f_back is not None and dis.opname[frame.f_code.co_code[frame.f_lasti]] not in ("SETUP_WITH", "BEFORE_WITH"):
         names, rest, _, values = inspect.getargvalues(frame)
         arguments = [values.get(name) for name in names]
         if rest and isinstance(values.get(rest), tuple):
