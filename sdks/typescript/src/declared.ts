@@ -62,6 +62,10 @@ const STRINGS = new Set(["string", "template_literal"]);
 const OTHERS = ["boolean", "null", "undefined", "void", "never"];
 const HOLDERS = new Set([...OBJECTS, ...TUPLES, "array", "record"]);
 const TYPED = new Set([...HOLDERS, ...LITERALS, ...STRINGS, ...OTHERS]);
+/** Certainly reject a missing value. */
+const REQUIRED = new Set([...HOLDERS, ...STRINGS, "number", "bigint", "boolean"]);
+
+const SEARCHED_MAX = 10_000;
 
 const known = new WeakMap<object, Declared>();
 
@@ -80,18 +84,33 @@ export function declaredAt(types: Declared, holder: Record<string, unknown>, key
   return [...new Set(branches.flatMap((type) => partOf(type, holder, key)))];
 }
 
+/** The same without the branches of a union whose required field `holder` lacks. */
+export function declaredAtIfComplete(types: Declared, holder: Record<string, unknown>, key: string): Declared {
+  const isComplete = (type: Definition) =>
+    !OBJECTS.has(nameOf(type)) || Object.entries(fieldsOf(type)).every(([name, field]) => name in holder || !isRequired(field));
+  return declaredAt(types.includes(FUNCTION) ? types : types.filter(isComplete), holder, key);
+}
+
+function isRequired(schema: object): boolean {
+  const type = definitionOf(schema);
+  if (type.coerce || hasFallback(type)) return false;
+  const inner = nameOf(type) === "nullable" ? (type.innerType ?? type.wrapped) : type.in;
+  if (inner) return isRequired(inner);
+  return LITERALS.has(nameOf(type)) ? !valuesOf(type).includes(undefined) : REQUIRED.has(nameOf(type));
+}
+
 /** An integer is rounded only for what is certainly a double. */
 export function formOf(types: Declared): Form {
   const forms = new Set(types.flatMap(formsOf));
   const [isConverted, isPiped] = [types.includes(FUNCTION), types.includes(PIPED)];
-  if (forms.size === 0) return "untyped";
+  if (forms.size === 0) return isConverted ? "movable" : "untyped";
   if (forms.size === 1 && forms.has("bigint")) {
     if (types.includes(TO_INTEGER)) return isConverted ? "unrounded" : "bigintIfUnrounded";
     return isConverted ? "bigintIfLarge" : "bigint";
   }
   if (mayLoseBigint(types, forms)) return "unrounded";
   if (forms.has("bigint")) return "untyped";
-  if (forms.has("untyped")) return isPiped ? "unrounded" : "untyped";
+  if (forms.has("untyped")) return isPiped ? "unrounded" : isConverted ? "movable" : "untyped";
   if (forms.size > 1) return "unrounded";
   if (forms.has("integer")) return isConverted ? "unrounded" : "integer";
   // What may be a string or a number is often an id.
@@ -177,6 +196,26 @@ function piped(schemas: (object | undefined)[]): Declared {
     return type === LENIENT || HOLDERS.has(nameOf(type)) ? [LENIENT] : [];
   });
   return [...(first > 0 ? [FUNCTION] : []), ...steps[first]!, ...(isPiped ? [PIPED] : []), ...marks];
+}
+
+/** Whether a number type within may coerce a bigint, or replace it. This also adopts each `z.json()` there. */
+export function mayHideBigint(top: Declared): boolean {
+  const found = new Map([[top, top.includes(LENIENT)]]);
+  for (const [types, isLenient] of found) {
+    // A recursive schema may be made anew at each level.
+    if (found.size > SEARCHED_MAX) break;
+    for (const part of types.flatMap(partsOf)) found.set(part, isLenient || part.includes(LENIENT) || found.get(part) === true);
+  }
+  return [...found].some(([types, isLenient]) =>
+    types.some((type) => nameOf(type) === "number" && (isLenient || (type.coerce && isInteger(type)))),
+  );
+}
+
+function partsOf(type: Definition): Declared[] {
+  if (!HOLDERS.has(nameOf(type))) return [];
+  const isList = nameOf(type) === "array" || TUPLES.has(nameOf(type));
+  // The last key stands for all others.
+  return [...Object.keys(type.items ?? fieldsOf(type)), "-1"].map((key) => partOf(type, isList ? [] : {}, key));
 }
 
 function partOf(type: Definition, holder: object, key: string): Declared {

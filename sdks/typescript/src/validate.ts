@@ -1,12 +1,13 @@
 // Checks a body with a Standard Schema. A result that the schema has accepted is never replaced by that of another run.
 
+import { isDeepStrictEqual } from "node:util";
 import { promiseHooks } from "node:v8";
 
 import type { StandardSchema } from "./body.js";
-import { declaredAt, declaredBy, formOf } from "./declared.js";
+import { declaredAt, declaredAtIfComplete, declaredBy, formOf, mayHideBigint, type Declared } from "./declared.js";
 import { textOf } from "./errors.js";
 import { keepsDigits, type Places } from "./json.js";
-import { readNumbers, roundedIn, type Reading } from "./numbers.js";
+import { partsOf, readNumbers, roundedIn, type Reading } from "./numbers.js";
 import { EXACT_INTEGERS } from "./zod-json.js";
 
 /** A schema has thrown its cause instead of judging the body, as when a refinement cannot reach a database. */
@@ -14,6 +15,9 @@ export class SchemaFailure extends Error {}
 
 type Validated<T> = Awaited<ReturnType<StandardSchema<T>["~standard"]["validate"]>>;
 type Issue = NonNullable<Validated<unknown>["issues"]>[number];
+
+/** Unlikely to be a fallback. */
+const SMALL_INTEGER = 1_234_567;
 
 const PATHS: Places<string> = { top: "", inside: (path, _, key) => path + JSON.stringify(key) };
 
@@ -24,10 +28,45 @@ export function check<T>(schema: StandardSchema<T>, value: unknown): T | Promise
 /** Each number has the form that its declared type takes. */
 export function checkJson<T>(schema: StandardSchema<T>, text: string): T | Promise<T> {
   const top = declaredBy(schema);
-  const reading = readNumbers(text, { top: top ?? [], inside: declaredAt }, formOf);
-  return then(attempt(schema, reading.value), (outcome) =>
-    outcome.issues && !top ? checkAgain(schema, text, outcome.issues) : valid(outcome, reading),
-  );
+  const reading = read(text, top ?? []);
+  const mayHide = reading.movable.length > 0 && mayHideBigint(top ?? []);
+  return then(attempt(schema, reading.value), (outcome) => {
+    if (outcome.issues && !top) return checkAgain(schema, text, outcome.issues);
+    if (outcome.issues && top) {
+      const narrower = readNumbers(text, { top, inside: declaredAtIfComplete }, formOf);
+      const isOther = narrower.movable.length === 0 && !isDeepStrictEqual(narrower.value, read(text, top).value);
+      if (isOther) return then(attempt(schema, narrower.value), (second) => valid(second, narrower));
+    }
+    const result = valid(outcome, reading);
+    return mayHide ? requireExactOrUnread(schema, read(text, top ?? []), result) : result;
+  });
+}
+
+function read(text: string, top: Declared): Reading {
+  try {
+    return readNumbers(text, { top, inside: declaredAt }, formOf);
+  } catch {
+    // Only now, since the functions of a branch that cannot match still run, and expect their own types.
+    return readNumbers(text, { top, inside: declaredAtIfComplete }, formOf);
+  }
+}
+
+/** A movable integer that the result lacks is unread if a small one in its place gives the same result. */
+async function requireExactOrUnread<T>(schema: StandardSchema<T>, { value, movable }: Reading, result: T): Promise<T> {
+  const parts = partsOf(result);
+  const missing = new Set<unknown>(movable.filter((integer) => !parts.has(integer) && !parts.has(String(integer))));
+  if (missing.size === 0) return result;
+  const probe = { value };
+  for (const part of partsOf(probe)) {
+    if (typeof part !== "object" || part === null) continue;
+    for (const [key, inner] of Object.entries(part)) if (missing.has(inner)) Reflect.set(part, key, SMALL_INTEGER);
+  }
+  // A schema that fails for a number has taken the bigint as one.
+  const probed = await Promise.resolve(probe.value)
+    .then((body) => attempt(schema, body))
+    .catch(() => undefined);
+  if (!probed || probed.issues || isDeepStrictEqual(probed.value, result)) return result;
+  throw new Error(`${[...missing].join(" or ")} would be rounded or replaced; declare its field as a bigint`);
 }
 
 /** A schema that cannot be read shows a type only by rejecting a number. There it gets a bigint, and never a rounded value. */

@@ -220,6 +220,45 @@ it("a schema that accepts anything in place of its type still gets that type", a
   assert.equal(await decoded("5", z.preprocess(toCents, z.bigint())), 500n);
 });
 
+it("an integer that a function moves is exact or refused", async () => {
+  const body = '{"data":{"id":1234567890123456789,"count":1}}';
+  const unwrapped = (fields: z3.ZodRawShape) => z3.preprocess((given) => (given as { data: unknown }).data, z3.object(fields));
+  assert.deepEqual(await decoded(body, unwrapped({ id: z3.bigint() })), { id: 1234567890123456789n });
+  assert.deepEqual(await decoded(body, unwrapped({ count: z3.number() })), { count: 1 });
+  assert.equal(await decoded(body, unwrapped({ id: z3.coerce.number().int() })), "DECODE");
+  assert.equal(await decoded(body, unwrapped({ id: z3.number().catch(0) })), "DECODE");
+  const count = z3.number().catch(0);
+  assert.deepEqual(await decoded(body, unwrapped({ id: z3.bigint(), count })), { id: 1234567890123456789n, count: 1 });
+  assert.deepEqual(await decoded(body, unwrapped({ count })), { count: 1 });
+  assert.equal(
+    await decoded(
+      body,
+      unwrapped({
+        id: z3.coerce
+          .number()
+          .int()
+          .transform((id) => `o-${id}`),
+      }),
+    ),
+    "DECODE",
+  );
+  const named = z3.bigint().transform((id) => `o-${id}`);
+  assert.deepEqual(await decoded(body, unwrapped({ id: named, count })), { id: "o-1234567890123456789", count: 1 });
+  assert.equal(await decoded(body.replace("789,", "789.0,"), unwrapped({ id: z3.number().int() })), "DECODE");
+  const loose = z.preprocess((given) => (given as { data: unknown }).data, z.looseObject({ id: z.int().catch(0) }));
+  assert.equal(await decoded(body, loose), "DECODE");
+  const renamed = z.preprocess((given) => ({ all: (given as { data: unknown }).data }), z.object({ all: z.json().catch(null) }));
+  assert.deepEqual(await decoded(body, renamed), { all: { id: 1234567890123456789n, count: 1 } });
+});
+
+it("a branch whose required field is missing refuses no number", async () => {
+  const either = z.union([z.object({ user: z.string(), id: z.int() }), z.object({ order: z.string() })]);
+  assert.deepEqual(await decoded('{"id":1234567890123456789,"order":"a"}', either), { order: "a" });
+  assert.equal(await decoded('{"id":1234567890123456789,"user":"a"}', either), "DECODE");
+  const mixed = z.union([z.object({ user: z.string(), id: z.bigint() }), z.object({ id: z.number() })]);
+  assert.deepEqual(await decoded('{"id":9007199254740993}', mixed), { id: 2 ** 53 });
+});
+
 it("a number has the type of its own branch, and its schema runs once", async () => {
   const [digits, exact] = ["1767203233123456789", 1767203233123456789n];
   let runs = 0;
