@@ -8,8 +8,8 @@ import { isolationOf, type Isolation } from "./isolation.js";
 import type { PostgresConnection } from "./postgres.js";
 import { withUnused, type Session } from "./unused.js";
 
-/** How long it may take to open a connection of Knex's and to read its settings. */
-const LOOKUP_MS = 15_000;
+/** How long it may take to open a connection and to read its settings. */
+export const LOOKUP_MS = 15_000;
 /** How many objects of a wrapper are searched for Knex's transaction, since one of them may lead to the whole application. */
 const SEARCHED_MAX = 1_000;
 

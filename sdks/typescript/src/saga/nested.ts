@@ -5,6 +5,7 @@ import { types } from "node:util";
 import { textOf } from "../errors.js";
 import { codeOf } from "../worker/causes.js";
 import { TaskError } from "../worker/task.js";
+import { NOTE_INBOX } from "./connect-hooks.js";
 import { isolationOf, requireAtMost, type Isolation } from "./isolation.js";
 import type { PostgresConnection } from "./postgres.js";
 
@@ -25,6 +26,8 @@ export interface Loan {
   depth: number;
   /** Whether the ORM is still beginning the handler's transaction. Until then, it may ask for any isolation level. */
   isBeginning: boolean;
+  /** Whether it has sent statements before its BEGIN. */
+  hasRunHooks?: boolean;
   /** The level that it has asked for. */
   wanted?: Isolation | undefined;
   /** Whether a transaction on it was read-only. */
@@ -82,6 +85,7 @@ export function lend<Db extends PostgresConnection>(db: Db, isolation: Isolation
     const verb = given.toLowerCase();
     if (verb === "begin" || verb === "start") {
       const statements = ["SAVEPOINT ticketrail_nested", ...setModes(rest, loan)];
+      if (loan.isBeginning && loan.hasRunHooks) statements.unshift(NOTE_INBOX);
       loan.depth++;
       return statements.join("; ");
     }
@@ -119,6 +123,7 @@ export function lend<Db extends PostgresConnection>(db: Db, isolation: Isolation
       }
       const text = typeof first === "string" ? first : (first as { text?: unknown }).text;
       const sql = typeof text === "string" ? translate(text) : text;
+      loan.hasRunHooks ||= loan.isBeginning && loan.depth === 0;
       if (sql === text) return send(sql, first, more);
       return send(sql, typeof first === "string" ? sql : { ...(first as object), text: sql, name: undefined }, more);
     } catch (error) {

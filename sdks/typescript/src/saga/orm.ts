@@ -7,6 +7,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 
 import { TaskError } from "../worker/task.js";
 import { checkingNested, setReadOnly } from "./adapters.js";
+import { ConnectHooks } from "./connect-hooks.js";
 import { isStronger, type Isolation } from "./isolation.js";
 import { knexIn, knexMarkOn, KnexSettings } from "./knex.js";
 import { followsFailure, wentOnError, type Loan } from "./nested.js";
@@ -58,7 +59,7 @@ export function ormSession<Tx>(
   least: Isolation | undefined,
 ): Session<Tx> {
   wrapConnect(pool);
-  const knex = new KnexSettings(pool);
+  const [knex, hooks] = [new KnexSettings(pool), new ConnectHooks(pool)];
   return async <T>({ connection, loan, setup }: Lent, handle: (tx: Tx) => Promise<T>): Promise<T> => {
     // These come first, so that what `transaction` sets itself stays.
     if (setup.settings !== undefined) await connection.query(APPLY_SETTINGS, [setup.settings]);
@@ -76,8 +77,8 @@ export function ormSession<Tx>(
           throw TaskError.retry("ROLLED_BACK", text);
         }
         const knexTx = knexMarkOn(connection) === earlierMark ? undefined : await knexIn(tx, connection);
-        const own = await knex.of(knexTx, connection);
-        const asked = loan.wanted ?? own.isolation;
+        const own = await (loan.hasRunHooks && !knexTx ? hooks.settings(connection) : knex.of(knexTx, connection));
+        const asked = loan.wanted ?? least ?? own.isolation;
         const wanted = { isolation: isStronger(asked, least) ? asked : least, settings: own.settings };
         if (wanted.isolation !== setup.isolation || wanted.settings !== setup.settings) throw new OtherSetup(wanted);
         if (own.isReadOnly) await setReadOnly(connection);

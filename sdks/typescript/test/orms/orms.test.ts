@@ -18,7 +18,7 @@ import {
 } from "@ticketrail/client";
 import { TestServer } from "@ticketrail/client/testing";
 import createKnex, { type Knex } from "knex";
-import type { Kysely } from "kysely";
+import { CompiledQuery, Kysely, PostgresDialect, type DatabaseConnection } from "kysely";
 import pg from "pg";
 
 import { url, withDrizzle, withKnex, withKysely, withPg, withPrisma, withTypeOrm, type Orm } from "./orms.js";
@@ -50,7 +50,7 @@ async function during<T>(work: (signal: AbortSignal) => Promise<void>, meanwhile
 
 /** Has a handler in a transaction work on one message with one attempt, and returns the result. */
 async function handled<Tx extends Database>(
-  orm: Orm<Tx>,
+  orm: Pick<Orm<Tx>, "inbox">,
   name: string,
   handler: MarkedHandler<unknown, Tx>,
   options?: WorkOptions<unknown>,
@@ -401,6 +401,35 @@ it("a handler has Knex's searchPath unless withOrm sets one, and still finds the
     });
     const written = [await count(`"Tenant".effects WHERE name`, queue), await effects(queue), await rows(`${queue}.next`)];
     assert.deepEqual([failureOf(result), ...written], ["", 1, 0, 1], queue);
+  }
+});
+
+it("what Kysely's connect hooks set is honoured or refused", async (t) => {
+  await pool.query(`CREATE SCHEMA kysely; SET LOCAL search_path TO kysely; ${PostgresInbox.schema}`);
+  let serial = 0;
+  for (const hook of ["onCreateConnection", "onReserveConnection"]) {
+    for (const [setting, expected, isolation] of [
+      ["default_transaction_isolation TO serializable", /^serializable$/],
+      ["default_transaction_isolation TO 'repeatable read'", /^repeatable read$/],
+      ["default_transaction_isolation TO 'repeatable read'", /^read committed$/, "read committed"],
+      ["search_path TO none, public", /^read committed$/],
+      ["default_transaction_read_only TO on", /^25006 /],
+      ["search_path TO kysely, public", /^ROLLED_BACK .*set the search_path on the pool/],
+    ] as const) {
+      const own = new pg.Pool({ connectionString: url });
+      t.after(() => own.end());
+      const set = (connection: DatabaseConnection) => connection.executeQuery(CompiledQuery.raw(`SET ${setting}`));
+      const db = new Kysely<object>({ dialect: new PostgresDialect({ pool: own, [hook]: set }) });
+      const inbox = new PostgresInbox(own, { isolation }).withOrm<Kysely<object>>((run) => db.transaction().execute(run));
+      const write = "INSERT INTO effects (name) VALUES ('hooked') RETURNING current_setting('transaction_isolation') AS level";
+      let level = "";
+      // The application may have used the connection already.
+      if (setting.startsWith("search_path")) await db.executeQuery(CompiledQuery.raw("SELECT 1"));
+      const result = await handled({ inbox }, `kysely.hook-${++serial}`, async (_, __, tx) => {
+        level = ((await tx.executeQuery(CompiledQuery.raw(write))).rows[0] as { level: string }).level;
+      });
+      assert.match(failureOf(result) || level, expected, `${hook}: ${setting}`);
+    }
   }
 });
 
