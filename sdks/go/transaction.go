@@ -39,7 +39,7 @@ const (
 	closeGuardSQL = `CLOSE ticketrail_guard`
 	// A handler may set another search path or role. Its deferred checks run under those, and then the inbox gets its own back.
 	saveSettingsSQL = `SELECT set_config('ticketrail.search_path', current_setting('search_path'), true),
-		set_config('ticketrail.role', current_setting('role'), true)`
+		set_config('ticketrail.role', current_setting('role'), true), set_config('ticketrail.of_session', 'on', true)`
 )
 
 //go:embed after-handler.sql

@@ -311,7 +311,7 @@ func (c column) testTableLock(t *testing.T) {
 func (c column) testSearchPath(t *testing.T) {
 	for _, query := range []string{
 		"SET LOCAL search_path = tenant", "SET search_path = tenant", "RESET ALL", "RESET ALL; SET LOCAL search_path = tenant",
-		"RESET ALL; SET search_path = tenant", "SELECT 1",
+		"RESET ALL; SET search_path = tenant", "SET search_path = tenant; SET LOCAL search_path TO DEFAULT", "SELECT 1",
 	} {
 		c.inHandlers(t, c.sendAnd(query), "", 1)
 		var strays int

@@ -157,6 +157,17 @@ for (const [column, run] of RUNNERS) {
       assert.equal(await scalar(pool, "SELECT count(*) FROM tenant.ticketrail_inbox"), "0");
     });
 
+    it("gives a connection back with the path that its pool has set", async (t) => {
+      const single = new pg.Pool({ connectionString: database.url, max: 1, idleTimeoutMillis: 0 });
+      t.after(() => single.end());
+      await single.query("SET search_path TO public");
+      for (const sql of ["SET search_path TO tenant", "SET search_path TO tenant; SET LOCAL search_path TO public"]) {
+        await expectOf(run, COMMITTED, (db, queue) => write(db, queue).then(() => db.query(sql)), new PostgresInbox(single));
+        assert.equal(await scalar(single, "SHOW search_path"), "public");
+      }
+      assert.equal(await scalar(pool, "SELECT count(*) FROM tenant.ticketrail_inbox"), "0");
+    });
+
     it("refuses LOCK TABLE at REPEATABLE READ", async () => {
       const locking: Work = (db, queue) => db.query("LOCK TABLE tenant.pairs").then(() => write(db, queue));
       const inbox = new PostgresInbox(pool, { isolation: "repeatable read" });

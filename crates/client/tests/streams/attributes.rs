@@ -93,6 +93,40 @@ async fn a_handler_that_changes_its_path_leaves_each_marker_in_the_same_inbox() 
 }
 
 #[tokio::test]
+async fn a_path_to_another_inbox_is_refused_if_it_could_outlast_the_handler() {
+    let (database, db) = installed().await;
+    for schema in ["app", "tenant"] {
+        let install = format!("CREATE SCHEMA {schema}; SET search_path = {schema}; {}", PostgresInbox::SCHEMA);
+        db.batch_execute(&install).await.expect("an inbox");
+    }
+    let config = database.config();
+    // This inbox sets its path anew in each transaction, and the next one for the session.
+    let local = PostgresInbox::connect(&format!("{config} options='-c search_path=app'")).expect("an inbox");
+    let session = PostgresInbox::with_connector(1, move || {
+        let config = config.clone();
+        async move {
+            let connection = Database::open(&config).await?;
+            connection.batch_execute("SET search_path = app").await.map(|()| connection)
+        }
+    });
+    for (inbox, sql, verdict, markers) in [
+        (&local, "SET search_path = tenant", "retry 55000", 0),
+        (&local, "SET search_path = tenant; SET search_path = app", "ack", 1),
+        (&local, "SET LOCAL search_path = without_inbox", "ack", 1),
+        (&local, "SET LOCAL search_path = without_inbox, app", "ack", 1),
+        (&session, "RESET ALL", "retry 55000", 0),
+        (&session, "SET search_path = tenant", "ack", 1),
+        (&session, "SET search_path = tenant; SET LOCAL search_path = app", "ack", 1),
+        (&session, "", "ack", 1),
+    ] {
+        assert_eq!(handled(inbox.clone(), sql).await.0, verdict, "{sql}");
+        let own = db.execute("DELETE FROM app.ticketrail_inbox WHERE state = 'done'", &[]).await.expect("deleted");
+        let strays = "TABLE public.ticketrail_inbox UNION TABLE tenant.ticketrail_inbox";
+        assert_eq!((own, db.execute(strays, &[]).await.expect("read")), (markers, 0), "{sql}");
+    }
+}
+
+#[tokio::test]
 async fn an_install_hides_no_inbox_and_leaves_tables_that_are_in_use_as_they_are() {
     let (database, mut db) = installed().await;
     let old = "DROP INDEX ticketrail_inbox_age; DROP TRIGGER ticketrail_outbox_order ON ticketrail_outbox";

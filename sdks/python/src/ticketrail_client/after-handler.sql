@@ -6,6 +6,12 @@ DECLARE
     old_role text := nullif(current_setting('ticketrail.role'), '');
     has_other_path boolean := current_setting('search_path') IS DISTINCT FROM old_path;
     has_other_role boolean := current_setting('role') <> old_role;
+    -- Set by an SDK that has begun the transaction itself, and has saved the settings before any `SET LOCAL`.
+    of_session boolean := coalesce(current_setting('ticketrail.of_session', true) = 'on', false);
+    handlers_inbox regclass;
+    is_local boolean;
+    -- Whether the handler's settings may stay in force after this transaction.
+    may_last boolean := old_path IS NULL;
 BEGIN
     -- The inbox's statements have taken the snapshot, so what the handler reads under a table's lock may be stale. DDL takes such locks
     -- too: on what it changes, on the other partitions, on the table of an index or a foreign key, and on what a dropped object was of.
@@ -27,13 +33,34 @@ BEGIN
     IF has_other_path OR has_other_role THEN
         -- The handler's deferred checks run under its own settings.
         SET CONSTRAINTS ALL IMMEDIATE;
+        handlers_inbox := to_regclass('ticketrail_inbox');
+    END IF;
+    IF of_session THEN
+        PERFORM set_config('role', old_role, false), set_config('search_path', old_path, false);
+        RETURN;
     END IF;
     -- A default comes back for the session, since the handler may have changed that. Any other value may have been a local one.
     IF has_other_role THEN
-        PERFORM set_config('role', old_role, old_role <> set_config('role', NULL, true));
+        is_local := old_role <> set_config('role', NULL, true);
+        may_last := may_last OR is_local;
+        PERFORM set_config('role', old_role, is_local);
     END IF;
     IF has_other_path THEN
-        PERFORM set_config('search_path', old_path, coalesce(old_path <> set_config('search_path', NULL, true), false));
+        is_local := coalesce(old_path <> set_config('search_path', NULL, true), false);
+        may_last := may_last OR is_local;
+        PERFORM set_config('search_path', old_path, is_local);
+    END IF;
+    IF old_path IS NULL THEN
+        handlers_inbox := to_regclass('ticketrail_inbox');
+    END IF;
+    -- Records would go to a table in which other workers do not look. This transaction has locked the right one, and its rollback
+    -- takes the settings back.
+    IF may_last AND handlers_inbox IS NOT NULL THEN
+        PERFORM FROM pg_locks WHERE pid = pg_backend_pid() AND relation = handlers_inbox AND mode = 'RowExclusiveLock';
+        IF NOT FOUND THEN
+            RAISE object_not_in_prerequisite_state USING MESSAGE = 'expected a handler whose search path leads to the same '
+                'ticketrail_inbox as that of its connection; set the path and the role back with a plain SET before it returns';
+        END IF;
     END IF;
 END
 $after$

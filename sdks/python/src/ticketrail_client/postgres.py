@@ -176,6 +176,8 @@ class _Transaction(Transaction):
     def __init__(self, connection: Any, idle: float) -> None:
         super().__init__(idle)
         self.db = self.raw = connection
+        # No SET LOCAL comes before the handler, so its search path and role can be restored for the session.
+        self.settings += ", set_config('ticketrail.of_session', 'on', true)"
 
     async def execute(self, sql: str, values: Sequence[object] | None) -> Any:
         cursor = self.raw.cursor(row_factory=tuple_row, binary=values is not None)

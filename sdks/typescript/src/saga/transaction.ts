@@ -33,7 +33,7 @@ const OPEN_GUARD = `DECLARE ticketrail_guard NO SCROLL CURSOR WITH HOLD FOR
 const CLOSE_GUARD = "CLOSE ticketrail_guard";
 // A handler may set another path or role, which would send the inbox's record to another table, or forbid it.
 const SAVE_SETTINGS = `SELECT set_config('ticketrail.search_path', current_setting('search_path'), true),
-  set_config('ticketrail.role', current_setting('role'), true)`;
+  set_config('ticketrail.role', current_setting('role'), true), set_config('ticketrail.of_session', 'on', true)`;
 /** The database's encoding lacks a character. */
 const LACKING = new Set(["22P05", "22021"]);
 
@@ -170,7 +170,8 @@ export class Transaction<Db> implements Store {
       return new Error(`PostgreSQL was silent for ${limitMs} ms`);
     }).catch((cause: unknown) => {
       if (codeOf(cause) !== NO_SUCH_TABLE || !sql.includes("ticketrail_inbox")) throw cause;
-      throw new Error(`${textOf(cause)}; create it with installSchema, or in a migration`, { cause });
+      const advice = "create it with installSchema, or in a migration; a search_path must be set on the pool, not by the ORM";
+      throw new Error(`${textOf(cause)}; ${advice}`, { cause });
     });
   }
 

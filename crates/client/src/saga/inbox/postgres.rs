@@ -50,6 +50,8 @@ const CLOSE_GUARD: &str = "CLOSE ticketrail_guard";
 /// A handler may set another search path or role. Its deferred checks run under those, and then the inbox gets its own back.
 const SAVE_SETTINGS: &str = "SELECT set_config('ticketrail.search_path', current_setting('search_path'), true), \
     set_config('ticketrail.role', current_setting('role'), true)";
+/// Says that those are the session's, and no `SET LOCAL` hides them.
+const OF_SESSION: &str = "SET LOCAL ticketrail.of_session = on";
 const AFTER_HANDLER: &str = include_str!("after-handler.sql");
 
 tokio::task_local! {
@@ -240,7 +242,7 @@ impl PostgresInbox {
         let begin = format!(
             "BEGIN {level}; SET LOCAL idle_in_transaction_session_timeout = {idle}; \
              SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'; {}",
-            self.settings
+            if self.settings.is_empty() { OF_SESSION } else { &self.settings }
         );
         db.run(&begin).await?;
         Ok(db)
