@@ -63,8 +63,9 @@ func checkIsolation(level sql.IsolationLevel) error {
 // After a serialization failure, the transaction and its handler run again, up to 20 times within the timeout. Only then does
 // it count as a failure of the message.
 //
-// A handler that takes a lock and then reads needs READ COMMITTED or SERIALIZABLE. At REPEATABLE READ it would read what was there
-// before the lock, so a LOCK TABLE fails the attempt with the code 25001. Row locks and advisory locks are not detected.
+// A handler that takes a lock and then reads needs READ COMMITTED or, for all writers, SERIALIZABLE. At REPEATABLE READ it would
+// read what was there before the lock, so a LOCK TABLE fails the attempt with the code 25001. Row locks and advisory locks are not
+// detected.
 func WithIsolation(level sql.IsolationLevel) WorkerOption {
 	return func(s *workerSettings) { s.isolation = level }
 }
