@@ -24,6 +24,7 @@ func TestEachSagaWithAnIDHasItsOwnKeys(t *testing.T) {
 		c := contractOf(inbox, time.UnixMilli(started))
 		if repeatsSince != 0 {
 			c.job.saga.RepeatsSince = timestamppb.New(time.UnixMilli(repeatsSince))
+			c.job.saga.RepeatsUntil = c.job.saga.StartedAt
 		}
 		_, err := c.changeOwn(inbox, func(r *record, now time.Time) { r.begin(1, now) })
 		same(t, "the error", err, nil)
@@ -32,6 +33,7 @@ func TestEachSagaWithAnIDHasItsOwnKeys(t *testing.T) {
 	same(t, "the first saga", keyOf(100, 0), "shop|order|pay|do|o-1")
 	same(t, "the second", keyOf(200, 0), "shop|order|pay|do@200|o-1")
 	same(t, "a late worker of the first", keyOf(100, 0), "shop|order|pay|do|o-1")
+	same(t, "the first, from a backup", keyOf(100, 50), "shop|order|pay|do|o-1")
 	same(t, "the resent twin of the second", keyOf(300, 200), "shop|order|pay|do@200|o-1")
 	same(t, "a resent saga without a twin", keyOf(900, 201), "shop|order|pay|do@900|o-1")
 	same(t, "one that repeats the last, however old", keyOf(5000, 1), "shop|order|pay|do@900|o-1")

@@ -5,6 +5,7 @@ package ticketrail
 // its own.
 
 import (
+	"errors"
 	"fmt"
 	"time"
 )
@@ -14,29 +15,46 @@ const maxSkew = time.Hour
 
 // An owner has its times in milliseconds since the Unix epoch.
 type owner struct {
-	first   int64 // the start of the saga that has the plain keys; 0: one that an SDK before 0.4.0 has served
-	latest  int64 // the start of the newest saga with this id
-	created int64 // on the inbox's clock
+	first    int64  // the start of the saga that has the plain keys; 0: one that an SDK before 0.4.0 has served
+	latest   int64  // the start of the newest saga with this id
+	created  int64  // on the inbox's clock
+	checksum uint32 // of the newest saga's input
 }
+
+var errIDReused = errors.New("expected the input of the earlier saga with this id, which this one may repeat, but it has another; " +
+	"if it is a new saga, start it with another id")
 
 // enter notes the job's saga in the owner row. The origin is the start that its records go by: its own, or that of the saga
 // which it repeats.
 func (c *contract) enter(inbox Inbox, plainIsTaken bool) (o owner, origin int64, err error) {
 	saga := c.job.saga
+	// It may be a repeat with a changed input, or a new saga.
+	isAmbiguous := false
 	err = inbox.change(sagaKey(saga, "saga"), func(r *record, now time.Time) {
 		origin = saga.StartedAt.AsTime().UnixMilli()
-		if _, err := fmt.Sscan(string(r.result), &o.first, &o.latest, &o.created); err != nil {
-			o = owner{first: origin, latest: origin, created: now.UnixMilli()}
+		if count, _ := fmt.Sscan(string(r.result), &o.first, &o.latest, &o.created, &o.checksum); count < 3 {
+			o = owner{first: origin, latest: origin, created: now.UnixMilli(), checksum: saga.InputChecksum}
 		}
 		if plainIsTaken {
 			o.first = 0
 		}
-		if saga.RepeatsSince != nil && o.latest >= saga.RepeatsSince.AsTime().UnixMilli() {
-			origin = o.latest
+		// An absent time is the epoch.
+		since, until := saga.RepeatsSince.AsTime().UnixMilli(), saga.RepeatsUntil.AsTime().UnixMilli()
+		if o.latest != origin && since <= o.latest && o.latest <= until {
+			isAmbiguous = o.checksum != saga.InputChecksum
+			if !isAmbiguous {
+				origin = o.latest
+			}
+		} else if origin > o.latest {
+			o.latest, o.checksum = origin, saga.InputChecksum
 		}
-		o.latest = max(o.latest, origin)
-		*r = record{state: stateDone, epoch: 1, result: fmt.Appendf(nil, "%d %d %d", o.first, o.latest, o.created), changedAt: now}
+		result := fmt.Appendf(nil, "%d %d %d %d", o.first, o.latest, o.created, o.checksum)
+		*r = record{state: stateDone, epoch: 1, result: result, changedAt: now}
 	})
+	// The undo of a refused step has keys of its own, and leaves the earlier saga's record alone.
+	if err == nil && isAmbiguous && !saga.Undo {
+		err = Permanent("SAGA_ID_REUSED", errIDReused)
+	}
 	return o, origin, err
 }
 

@@ -375,6 +375,12 @@ impl Judge<'_> {
         call!(self, Sagas.cancel_saga, request).map(drop)
     }
 
+    pub(crate) fn cancel_by_force(&self, saga: SagaId<'_>) -> anyhow::Result<()> {
+        let request =
+            v1::CancelSagaRequest { request_id: request_id(), saga: self.key(saga), force: true, ..Default::default() };
+        call!(self, Sagas.cancel_saga, request).map(drop)
+    }
+
     /// Ends the backoff of a step, or of its undo.
     pub(crate) fn retry(&self, saga: SagaId<'_>, step: &str) -> anyhow::Result<()> {
         let (saga, step) = (self.key(saga), step.to_owned());

@@ -143,6 +143,8 @@ features! {
 
     /// A restored state remembers its moment, and a resent saga keeps it.
     RestoredMoments = 12,
+    /// A saga whose input is stored in pages keeps its checksum.
+    InputChecksums = 12,
 }
 
 impl Feature {

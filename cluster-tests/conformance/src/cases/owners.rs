@@ -56,7 +56,20 @@ pub(super) fn id_again(stage: &Stage<'_>) -> anyhow::Result<()> {
     same("the keys of its undo", keys, json!([own, own.replace("|do@", "|undo@")]))?;
 
     until("the second saga to be forgotten", || judge.resend(shipped, &input("twin")))?;
-    same("whose output a resent saga gets", output(shipped)?, "second")?;
+    // Nothing tells a twin with another input from a new saga. Its undo must not undo the second saga.
+    judge.step_fails(shipped, "pay", "SAGA_ID_REUSED")?;
+    judge.cancel_by_force(shipped)?;
+    judge.acked_cleanly("refund", 3)?;
+    until("the refused saga to be forgotten", || judge.resend(shipped, &input("second")))?;
+    same("whose output a resent saga with the same input gets", output(shipped)?, "second")?;
+    same("runs with that input", driver.events("began", "second").len(), 1)?;
+
+    // A saga from a backup does not repeat a later one with its id. That started in the year 2286, and has another input.
+    let restored = ("order", "restored");
+    let later = Record { state: "done".to_owned(), epoch: 1, result: Some(b"1 9999999999999 1 1".to_vec()) };
+    inbox.write(&judge.idempotency_key(restored, "pay", "saga"), &later)?;
+    judge.resend(restored, &input("restored"))?;
+    same("whose output a saga has that is older than the owner's latest", output(restored)?, "restored")?;
 
     // As 0.3.0 has left them, without an owner. Its workers may still do the undo, so a record that has failed is used again.
     let result = inbox::result(&json!({"of": "0.3.0"}), None);

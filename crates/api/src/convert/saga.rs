@@ -235,11 +235,13 @@ pub(crate) fn phase_to_wire(phase: SagaPhase) -> v1::SagaPhase {
 
 /// What the worker of a saga's message gets beside the input. `skipped` is the time that a node for tests has skipped.
 pub(crate) fn delivery(delivery: SagaDelivery, skipped: Duration) -> v1::SagaDelivery {
-    let SagaDelivery { message, outputs, started_at, repeats_since } = delivery;
+    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum } = delivery;
     v1::SagaDelivery {
         outputs: outputs.into_iter().map(|output| (output.step, output.output)).collect(),
         started_at: started_at.map(|at| field::timestamp_of_ms(at.0)),
         repeats_since: repeats_since.map(|at| field::timestamp_of_ms(at.0)),
+        repeats_until: repeats_until.map(|at| field::timestamp_of_ms(at.0)),
+        input_checksum,
         skipped: (!skipped.is_zero()).then(|| field::duration(skipped)),
         ..step_of_message(message)
     }
@@ -373,8 +375,16 @@ mod tests {
     fn a_worker_gets_the_outputs_by_step_and_a_key_for_its_work() {
         let output = SagaOutput { step: "reserve".into(), output: "42".into() };
         let message = SagaMessage { saga: domain_key(), step: "pay".into(), undo: true };
-        let step = SagaDelivery { message, outputs: vec![output], started_at: None, repeats_since: None };
+        let step = SagaDelivery {
+            message,
+            outputs: vec![output],
+            started_at: None,
+            repeats_since: None,
+            repeats_until: None,
+            input_checksum: 7,
+        };
         let wire = delivery(step, Duration::ZERO);
+        assert_eq!(wire.input_checksum, 7);
         assert_eq!(wire.idempotency_key, "default|order|pay|undo|o-1");
         assert_eq!(wire.outputs.get("reserve"), Some(&Bytes::from("42")));
         assert!(wire.undo);

@@ -37,7 +37,7 @@ pub(super) async fn step(
     let until = retry::now() + timeout;
     let begun = owner::change_own(inbox, &mut call, move |record, now| inbox::begin(record, receive_count, now)).await;
     let key = call.forward_key.clone();
-    let epoch = match begun.map_err(inbox_failed)? {
+    let epoch = match begun? {
         Begun::Call { epoch } => epoch,
         Begun::Before { result } => return decode(&result),
         Begun::Undone => {
@@ -82,7 +82,7 @@ pub(super) async fn begin_undo(
     let begin = move |record, now: SystemTime| {
         inbox::begin_undo(inbox::or_pruned(record, times.started_at, now), receive_count, now + times.skipped)
     };
-    let (epoch, refused_for) = match owner::change_own(inbox, &mut call, begin).await.map_err(inbox_failed)? {
+    let (epoch, refused_for) = match owner::change_own(inbox, &mut call, begin).await? {
         ToUndo::Nothing => return first_result(inbox, &call, Output::default()).await.map(ControlFlow::Break),
         ToUndo::Call { epoch, result } => {
             let own_output = Some(decode(&result)?.bytes);

@@ -547,10 +547,12 @@ fn deliver(txn: &mut Txn<'_>, Received { handles, records, .. }: &Received) -> R
             Some(record) => decode("a leased message", &keys::message(place), record.clone())?,
             None => txn.existing("a leased message", &keys::message(place))?,
         };
+        let content = content(txn, &message)?;
+        let saga = message.saga.map(|of| saga::message::delivery(txn, &of, &content.body)).transpose()?.flatten();
         deliveries.push(Delivery {
             id: id_of(place, &message)?,
             queue: config.name.clone(),
-            content: content(txn, &message)?,
+            content,
             enqueued_at: Timestamp(message.enqueued_at_ms),
             token: lease::token(&secret, place.queue, place.sequence, handle.receive_count, handle.granted_index),
             remaining_ms: lease.deadline_ms.saturating_sub(txn.header.lease_ms),
@@ -561,7 +563,7 @@ fn deliver(txn: &mut Txn<'_>, Received { handles, records, .. }: &Received) -> R
             priority: place.priority,
             limited,
             own_limits_only: limited && config.settings.dependency_names().is_empty(),
-            saga: message.saga.map(|of| saga::message::delivery(txn, &of)).transpose()?.flatten(),
+            saga,
             progress: report::read(txn, place, lease.has_report)?.progress,
             first_enqueued_at: Some(message.first_enqueued_at_ms).filter(|at| *at != 0).map(Timestamp),
         });

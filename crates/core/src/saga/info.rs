@@ -448,6 +448,10 @@ pub struct SagaDelivery {
     pub started_at: Option<Timestamp>,
     /// After a restore: a saga with its id that started at this time or later was lost, and this one repeats it.
     pub repeats_since: Option<Timestamp>,
+    /// The latest start of such a saga.
+    pub repeats_until: Option<Timestamp>,
+    /// Of the saga's input, also for the step of an item.
+    pub input_checksum: u32,
 }
 
 /// The output of a step.

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use twox_hash::XxHash3_64;
 
 use crate::fault::{Fault, broken};
 use crate::feature::Feature;
@@ -24,6 +25,9 @@ impl Instance {
         self.record.input_is_paged = input.len() > PAGE_BYTES
             && txn.header.has(Feature::PagedInputs)
             && self.definition.steps.iter().any(|step| step.kind() == StepKind::Each);
+        if self.record.input_is_paged && txn.header.has(Feature::InputChecksums) {
+            self.record.input_checksum = Some(checksum_of(input));
+        }
         // Copies: the input is a slice of the whole entry.
         let mut pages = input.chunks(self.record.page_bytes()).map(Bytes::copy_from_slice);
         txn.overlay.put(keys::body(self.record.input), pages.next().unwrap_or_default());
@@ -63,6 +67,21 @@ pub(crate) fn whole(txn: &Txn<'_>, saga: u64, record: &SagaRecord) -> Result<Byt
     }
     let all = 0..usize::try_from(record.input_bytes).unwrap_or(usize::MAX);
     pages(txn, saga, record, &all).map(|window| window.bytes)
+}
+
+/// The checksum of a saga's input. `body` is all of that input, if the caller has read it. Otherwise this reads at most one page.
+/// For pages that were stored without a checksum, it covers only the first.
+pub(crate) fn checksum(txn: &Txn<'_>, saga: &Instance, body: Option<&[u8]>) -> Result<u32, Fault> {
+    match (saga.record.input_checksum, body) {
+        (Some(stored), _) => Ok(stored),
+        (None, Some(body)) => Ok(checksum_of(body)),
+        (None, None) => Ok(checksum_of(&pages(txn, saga.number, &saga.record, &(0..1))?.bytes)),
+    }
+}
+
+/// Inboxes store it, so it must never change.
+fn checksum_of(input: &[u8]) -> u32 {
+    u32::try_from(XxHash3_64::oneshot(input) >> 32).unwrap_or(u32::MAX)
 }
 
 /// The pages of a saga's input that have these bytes.

@@ -134,6 +134,9 @@ pub(crate) struct SagaRecord {
     /// Present if a restore has [marked](crate::saga::marked) it.
     #[prost(message, optional, tag = "34")]
     pub restored: Option<RestoredRecord>,
+    /// Of an input that is stored in pages.
+    #[prost(fixed32, optional, tag = "35")]
+    pub input_checksum: Option<u32>,
 }
 
 /// A step that is live or stuck.

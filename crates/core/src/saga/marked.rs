@@ -17,7 +17,7 @@ use crate::saga::definition::StepKind;
 use crate::saga::instance::{Instance, OpenStep, SagaRecord, remove};
 use crate::saga::message::{self, Withdrawn};
 use crate::saga::outcome::Effect;
-use crate::saga::start::StartSaga;
+use crate::saga::start::{self, StartSaga};
 use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
 use crate::saga::{clock, give_up};
@@ -37,7 +37,14 @@ impl StartSaga {
     /// Makes the start count as resent if it was due before the last restore.
     pub(crate) fn due_at(mut self, txn: &Txn<'_>, due_ms: u64) -> Self {
         if (1..=txn.header.doubt_until_ms).contains(&due_ms) {
-            self.headers.insert(RESENT_HEADER.to_owned(), "true".to_owned());
+            let is_first = self.headers.insert(RESENT_HEADER.to_owned(), "true".to_owned()).is_none();
+            if is_first && txn.header.has(Feature::RestoredMoments) {
+                self.headers.insert(FIRST_SENT_HEADER.to_owned(), due_ms.to_string());
+                // The start's own headers may leave no room.
+                if start::check_part(&self).is_err() {
+                    self.headers.remove(FIRST_SENT_HEADER);
+                }
+            }
         }
         self
     }
@@ -90,24 +97,36 @@ impl Instance {
         self.record.restored.get_or_insert(RestoredRecord { full_deadline_ms, halt: None, lost_since_ms });
     }
 
-    /// The earliest start of a lost saga that this one may repeat. `None`: nothing can have been lost.
-    pub(crate) fn repeats_since(&self, txn: &Txn<'_>) -> Result<Option<Timestamp>, Fault> {
-        // A cluster that knew a saga which started since then would have taken this start for its duplicate.
+    /// The earliest and the latest start of a lost saga that this one may repeat. `None`: nothing can have been lost.
+    pub(crate) fn repeats(&self, txn: &Txn<'_>) -> Result<Option<(Timestamp, Timestamp)>, Fault> {
         let retention_ms = self.definition.retention_ms.unwrap_or(limits::SAGA_RETENTION_DEFAULT_MS);
-        let retained = self.record.started_ms.saturating_sub(retention_ms);
+        // Retention counts from a saga's end.
+        let life_ms = self.definition.deadline_ms.saturating_add(retention_ms);
+        let lost_since = self.record.restored.map_or(txn.header.lost_since_ms, |restored| restored.lost_since_ms);
+        // The earlier cluster would have taken a start at `sent` for a duplicate of a saga that started since then. A lost saga
+        // may have run until its deadline.
+        let known_at = |sent: u64| {
+            let retained = sent.saturating_sub(retention_ms);
+            if lost_since == 0 { retained } else { retained.min(lost_since.max(sent.saturating_sub(life_ms))) }
+        };
+        let started = self.record.started_ms;
+        // A saga from the backup does not repeat a later one that has had its id since.
+        let until = started.saturating_add(limits::RESTORE_CLOCK_SKEW_MS);
         let headers = self.record.restored.map(|_| message::headers(txn, self.number, &self.record)).transpose()?;
         let Some(headers) = headers.filter(|headers| headers.contains_key(RESENT_HEADER)) else {
-            let lost_until = txn.header.restored_ms.max(txn.header.doubt_until_ms);
-            return Ok((lost_until > retained).then_some(Timestamp(retained)));
+            let (since, lost_until) = (known_at(started), txn.header.restored_ms.max(txn.header.doubt_until_ms));
+            // A saga that this cluster has started and forgotten is not lost.
+            let until = if lost_until > started.saturating_sub(retention_ms) { until } else { lost_until };
+            return Ok((lost_until > since).then_some((Timestamp(since), Timestamp(until))));
         };
         // The outage may have lasted longer than the retention.
-        let first_sent = headers.get(FIRST_SENT_HEADER).and_then(|ms| ms.parse::<u64>().ok());
-        let first_sent = first_sent.map(|ms| ms.saturating_sub(limits::RESTORE_CLOCK_SKEW_MS));
-        // Without that time, it repeats any saga that the restored state still knew, or has lost. Retention counts from a saga's end.
-        let life_ms = self.definition.deadline_ms.saturating_add(retention_ms);
-        let known = self.record.restored.map_or(0, |restored| restored.lost_since_ms).saturating_sub(life_ms);
+        let since = match headers.get(FIRST_SENT_HEADER).and_then(|ms| ms.parse::<u64>().ok()) {
+            Some(sent) => known_at(sent).min(sent.saturating_sub(limits::RESTORE_CLOCK_SKEW_MS)),
+            // Without that time, it repeats any saga that the restored state still knew, or has lost.
+            None => lost_since.saturating_sub(life_ms),
+        };
         // A client may take the epoch itself for no time.
-        Ok(Some(Timestamp(retained.min(first_sent.unwrap_or(known)).max(1))))
+        Ok(Some((Timestamp(since.min(known_at(started)).max(1)), Timestamp(until))))
     }
 
     /// Whether it compensates only on proof: it is marked and running, and its pivot has not begun.

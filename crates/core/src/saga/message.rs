@@ -183,8 +183,8 @@ pub(crate) fn refuse(
     Ok(rejection(found.unwrap_or_default()))
 }
 
-/// What the worker of a saga's message gets beside the input.
-pub(crate) fn delivery(txn: &Txn<'_>, of: &StepOfMessage) -> Result<Option<SagaDelivery>, Fault> {
+/// What the worker of a saga's message gets beside its `body`.
+pub(crate) fn delivery(txn: &Txn<'_>, of: &StepOfMessage, body: &[u8]) -> Result<Option<SagaDelivery>, Fault> {
     let Some(saga) = Instance::load(txn, of.saga)? else { return Ok(None) };
     let mut outputs = outputs(txn, &saga, of.at(), of.undo)?;
     outputs.sort_unstable();
@@ -197,9 +197,11 @@ pub(crate) fn delivery(txn: &Txn<'_>, of: &StepOfMessage) -> Result<Option<SagaD
             found.push(SagaOutput { step: saga.name(from)?, output });
         }
     }
-    let (started_at, repeats_since) = (Some(Timestamp(saga.record.started_ms)), saga.repeats_since(txn)?);
+    let started_at = Some(Timestamp(saga.record.started_ms));
+    let input_checksum = input::checksum(txn, &saga, of.item.is_none().then_some(body))?;
+    let (repeats_since, repeats_until) = saga.repeats(txn)?.unzip();
     let message = SagaMessage { step: saga.name(of.at())?, undo: of.undo, saga: saga.record.key };
-    Ok(Some(SagaDelivery { message, outputs: found, started_at, repeats_since }))
+    Ok(Some(SagaDelivery { message, outputs: found, started_at, repeats_since, repeats_until, input_checksum }))
 }
 
 /// What has become of a message that its saga no longer waits for.

@@ -145,6 +145,10 @@ fn an_event_that_waits_at_a_restore_starts_a_marked_saga() {
     shop.sends(vec![event("after", "Placed", "mug")]);
     assert_eq!(shop.takes(), taken(2, 0, 0));
     assert_eq!(["before", "after"].map(|id| shop.saga(id).expect("a saga").marked), [true, false]);
+    // The event's time keeps an inbox from taking its saga for an older one with the same id.
+    let steps = shop.works(&order().steps[0].queue);
+    let first_sent = steps.iter().map(|step| step.content.headers.get("ticketrail-first-sent").map(String::as_str));
+    assert_eq!(Vec::from_iter(first_sent), [Some("1767225600000"), None]);
 }
 
 /// The earlier cluster may have charged the order, so the cancel alone must not end it.

@@ -7377,6 +7377,8 @@ type SagaDelivery struct {
 	StartedAt      *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
 	RepeatsSince   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=repeats_since,json=repeatsSince,proto3" json:"repeats_since,omitempty"`
 	Skipped        *durationpb.Duration   `protobuf:"bytes,8,opt,name=skipped,proto3" json:"skipped,omitempty"`
+	RepeatsUntil   *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=repeats_until,json=repeatsUntil,proto3" json:"repeats_until,omitempty"`
+	InputChecksum  uint32                 `protobuf:"fixed32,10,opt,name=input_checksum,json=inputChecksum,proto3" json:"input_checksum,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -7465,6 +7467,20 @@ func (x *SagaDelivery) GetSkipped() *durationpb.Duration {
 		return x.Skipped
 	}
 	return nil
+}
+
+func (x *SagaDelivery) GetRepeatsUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.RepeatsUntil
+	}
+	return nil
+}
+
+func (x *SagaDelivery) GetInputChecksum() uint32 {
+	if x != nil {
+		return x.InputChecksum
+	}
+	return 0
 }
 
 type SettleRequest struct {
@@ -11845,7 +11861,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\bevent_id\x18\x02 \x01(\tR\aeventId\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1a\n" +
 	"\bsequence\x18\x04 \x01(\x04R\bsequence\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\bR\breplayed\"\xcc\x03\n" +
+	"\breplayed\x18\x05 \x01(\bR\breplayed\"\xb4\x04\n" +
 	"\fSagaDelivery\x122\n" +
 	"\x04saga\x18\x01 \x01(\v2\x1e.ticketrail.gosdk.wire.SagaKeyR\x04saga\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x12\n" +
@@ -11855,7 +11871,10 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\n" +
 	"started_at\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\tstartedAt\x12?\n" +
 	"\rrepeats_since\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\frepeatsSince\x123\n" +
-	"\askipped\x18\b \x01(\v2\x19.google.protobuf.DurationR\askipped\x1a:\n" +
+	"\askipped\x18\b \x01(\v2\x19.google.protobuf.DurationR\askipped\x12?\n" +
+	"\rrepeats_until\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\frepeatsUntil\x12%\n" +
+	"\x0einput_checksum\x18\n" +
+	" \x01(\aR\rinputChecksum\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xd1\x01\n" +
@@ -12662,130 +12681,131 @@ var file_ticketrail_gosdk_wire_proto_depIdxs = []int32{
 	153, // 170: ticketrail.gosdk.wire.SagaDelivery.started_at:type_name -> google.protobuf.Timestamp
 	153, // 171: ticketrail.gosdk.wire.SagaDelivery.repeats_since:type_name -> google.protobuf.Timestamp
 	154, // 172: ticketrail.gosdk.wire.SagaDelivery.skipped:type_name -> google.protobuf.Duration
-	35,  // 173: ticketrail.gosdk.wire.SettleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	36,  // 174: ticketrail.gosdk.wire.SettleRequest.settlements:type_name -> ticketrail.gosdk.wire.Settlement
-	54,  // 175: ticketrail.gosdk.wire.SettleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	60,  // 176: ticketrail.gosdk.wire.SettleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	61,  // 177: ticketrail.gosdk.wire.SettleResponse.results:type_name -> ticketrail.gosdk.wire.SettleResult
-	35,  // 178: ticketrail.gosdk.wire.ExtendRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	98,  // 179: ticketrail.gosdk.wire.ExtendRequest.extensions:type_name -> ticketrail.gosdk.wire.Extension
-	54,  // 180: ticketrail.gosdk.wire.ExtendRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	154, // 181: ticketrail.gosdk.wire.Extension.lease:type_name -> google.protobuf.Duration
-	60,  // 182: ticketrail.gosdk.wire.ExtendResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	100, // 183: ticketrail.gosdk.wire.ExtendResponse.results:type_name -> ticketrail.gosdk.wire.ExtendResult
-	70,  // 184: ticketrail.gosdk.wire.ExtendResult.extended:type_name -> ticketrail.gosdk.wire.Extended
-	66,  // 185: ticketrail.gosdk.wire.ExtendResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	154, // 186: ticketrail.gosdk.wire.GetRequest.wait:type_name -> google.protobuf.Duration
-	103, // 187: ticketrail.gosdk.wire.GetResponse.message:type_name -> ticketrail.gosdk.wire.MessageInfo
-	27,  // 188: ticketrail.gosdk.wire.GetResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	109, // 189: ticketrail.gosdk.wire.GetResponse.outcome:type_name -> ticketrail.gosdk.wire.Outcome
-	91,  // 190: ticketrail.gosdk.wire.MessageInfo.message:type_name -> ticketrail.gosdk.wire.Message
-	8,   // 191: ticketrail.gosdk.wire.MessageInfo.state:type_name -> ticketrail.gosdk.wire.MessageState
-	153, // 192: ticketrail.gosdk.wire.MessageInfo.available_at:type_name -> google.protobuf.Timestamp
-	104, // 193: ticketrail.gosdk.wire.MessageInfo.lease:type_name -> ticketrail.gosdk.wire.Lease
-	105, // 194: ticketrail.gosdk.wire.MessageInfo.history:type_name -> ticketrail.gosdk.wire.Failure
-	153, // 195: ticketrail.gosdk.wire.MessageInfo.expires_at:type_name -> google.protobuf.Timestamp
-	45,  // 196: ticketrail.gosdk.wire.MessageInfo.retry:type_name -> ticketrail.gosdk.wire.RetryPolicy
-	94,  // 197: ticketrail.gosdk.wire.MessageInfo.saga:type_name -> ticketrail.gosdk.wire.SagaDelivery
-	106, // 198: ticketrail.gosdk.wire.MessageInfo.held_by:type_name -> ticketrail.gosdk.wire.HeldBy
-	153, // 199: ticketrail.gosdk.wire.MessageInfo.not_before:type_name -> google.protobuf.Timestamp
-	153, // 200: ticketrail.gosdk.wire.Lease.granted_at:type_name -> google.protobuf.Timestamp
-	154, // 201: ticketrail.gosdk.wire.Lease.remaining:type_name -> google.protobuf.Duration
-	153, // 202: ticketrail.gosdk.wire.Failure.started_at:type_name -> google.protobuf.Timestamp
-	153, // 203: ticketrail.gosdk.wire.Failure.failed_at:type_name -> google.protobuf.Timestamp
-	9,   // 204: ticketrail.gosdk.wire.Failure.class:type_name -> ticketrail.gosdk.wire.FailureClass
-	21,  // 205: ticketrail.gosdk.wire.HeldBy.pause:type_name -> ticketrail.gosdk.wire.Pause
-	24,  // 206: ticketrail.gosdk.wire.HeldBy.limit:type_name -> ticketrail.gosdk.wire.DeliveryLimit
-	107, // 207: ticketrail.gosdk.wire.HeldBy.group:type_name -> ticketrail.gosdk.wire.EarlierMessage
-	108, // 208: ticketrail.gosdk.wire.HeldBy.key:type_name -> ticketrail.gosdk.wire.KeyHold
-	10,  // 209: ticketrail.gosdk.wire.KeyHold.reason:type_name -> ticketrail.gosdk.wire.KeyHoldReason
-	153, // 210: ticketrail.gosdk.wire.KeyHold.more_at:type_name -> google.protobuf.Timestamp
-	153, // 211: ticketrail.gosdk.wire.Outcome.finished_at:type_name -> google.protobuf.Timestamp
-	153, // 212: ticketrail.gosdk.wire.Outcome.kept_until:type_name -> google.protobuf.Timestamp
-	35,  // 213: ticketrail.gosdk.wire.CancelRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	48,  // 214: ticketrail.gosdk.wire.CancelRequest.messages:type_name -> ticketrail.gosdk.wire.MessageRef
-	54,  // 215: ticketrail.gosdk.wire.CancelRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	60,  // 216: ticketrail.gosdk.wire.CancelResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	76,  // 217: ticketrail.gosdk.wire.CancelResponse.results:type_name -> ticketrail.gosdk.wire.CancelResult
-	35,  // 218: ticketrail.gosdk.wire.RescheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	50,  // 219: ticketrail.gosdk.wire.RescheduleRequest.reschedules:type_name -> ticketrail.gosdk.wire.Reschedule
-	54,  // 220: ticketrail.gosdk.wire.RescheduleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	60,  // 221: ticketrail.gosdk.wire.RescheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	79,  // 222: ticketrail.gosdk.wire.RescheduleResponse.results:type_name -> ticketrail.gosdk.wire.RescheduleResult
-	53,  // 223: ticketrail.gosdk.wire.GetSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	154, // 224: ticketrail.gosdk.wire.GetSagaRequest.wait:type_name -> google.protobuf.Duration
-	116, // 225: ticketrail.gosdk.wire.GetSagaResponse.saga:type_name -> ticketrail.gosdk.wire.Saga
-	27,  // 226: ticketrail.gosdk.wire.GetSagaResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	122, // 227: ticketrail.gosdk.wire.GetSagaResponse.items:type_name -> ticketrail.gosdk.wire.SagaItem
-	53,  // 228: ticketrail.gosdk.wire.Saga.key:type_name -> ticketrail.gosdk.wire.SagaKey
-	7,   // 229: ticketrail.gosdk.wire.Saga.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
-	153, // 230: ticketrail.gosdk.wire.Saga.started_at:type_name -> google.protobuf.Timestamp
-	153, // 231: ticketrail.gosdk.wire.Saga.phase_since:type_name -> google.protobuf.Timestamp
-	153, // 232: ticketrail.gosdk.wire.Saga.deadline:type_name -> google.protobuf.Timestamp
-	117, // 233: ticketrail.gosdk.wire.Saga.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	120, // 234: ticketrail.gosdk.wire.Saga.events:type_name -> ticketrail.gosdk.wire.SagaEvent
-	152, // 235: ticketrail.gosdk.wire.Saga.headers:type_name -> ticketrail.gosdk.wire.Saga.HeadersEntry
-	117, // 236: ticketrail.gosdk.wire.Saga.current:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	121, // 237: ticketrail.gosdk.wire.Saga.failure:type_name -> ticketrail.gosdk.wire.SagaFailure
-	11,  // 238: ticketrail.gosdk.wire.SagaStepStatus.state:type_name -> ticketrail.gosdk.wire.SagaStepState
-	153, // 239: ticketrail.gosdk.wire.SagaStepStatus.since:type_name -> google.protobuf.Timestamp
-	154, // 240: ticketrail.gosdk.wire.SagaStepStatus.window_remaining:type_name -> google.protobuf.Duration
-	153, // 241: ticketrail.gosdk.wire.SagaStepStatus.wait_until:type_name -> google.protobuf.Timestamp
-	105, // 242: ticketrail.gosdk.wire.SagaStepStatus.last_failure:type_name -> ticketrail.gosdk.wire.Failure
-	153, // 243: ticketrail.gosdk.wire.SagaStepStatus.next_attempt_at:type_name -> google.protobuf.Timestamp
-	104, // 244: ticketrail.gosdk.wire.SagaStepStatus.lease:type_name -> ticketrail.gosdk.wire.Lease
-	118, // 245: ticketrail.gosdk.wire.SagaStepStatus.past:type_name -> ticketrail.gosdk.wire.SagaPastAttempts
-	119, // 246: ticketrail.gosdk.wire.SagaStepStatus.items:type_name -> ticketrail.gosdk.wire.SagaItems
-	108, // 247: ticketrail.gosdk.wire.SagaStepStatus.key_hold:type_name -> ticketrail.gosdk.wire.KeyHold
-	105, // 248: ticketrail.gosdk.wire.SagaPastAttempts.last_failure:type_name -> ticketrail.gosdk.wire.Failure
-	105, // 249: ticketrail.gosdk.wire.SagaPastAttempts.in_doubt:type_name -> ticketrail.gosdk.wire.Failure
-	117, // 250: ticketrail.gosdk.wire.SagaItems.open:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	153, // 251: ticketrail.gosdk.wire.SagaEvent.at:type_name -> google.protobuf.Timestamp
-	117, // 252: ticketrail.gosdk.wire.SagaItem.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	35,  // 253: ticketrail.gosdk.wire.PutScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	124, // 254: ticketrail.gosdk.wire.PutScheduleRequest.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
-	12,  // 255: ticketrail.gosdk.wire.ScheduleSettings.overlap:type_name -> ticketrail.gosdk.wire.Overlap
-	153, // 256: ticketrail.gosdk.wire.ScheduleSettings.start:type_name -> google.protobuf.Timestamp
-	153, // 257: ticketrail.gosdk.wire.ScheduleSettings.end:type_name -> google.protobuf.Timestamp
-	43,  // 258: ticketrail.gosdk.wire.ScheduleSettings.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
-	46,  // 259: ticketrail.gosdk.wire.ScheduleSettings.publish:type_name -> ticketrail.gosdk.wire.Publish
-	125, // 260: ticketrail.gosdk.wire.ScheduleSettings.saga:type_name -> ticketrail.gosdk.wire.ScheduledSaga
-	60,  // 261: ticketrail.gosdk.wire.PutScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	153, // 262: ticketrail.gosdk.wire.PutScheduleResponse.next_runs:type_name -> google.protobuf.Timestamp
-	129, // 263: ticketrail.gosdk.wire.GetScheduleResponse.schedule:type_name -> ticketrail.gosdk.wire.ScheduleInfo
-	27,  // 264: ticketrail.gosdk.wire.GetScheduleResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	124, // 265: ticketrail.gosdk.wire.ScheduleInfo.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
-	153, // 266: ticketrail.gosdk.wire.ScheduleInfo.created_at:type_name -> google.protobuf.Timestamp
-	21,  // 267: ticketrail.gosdk.wire.ScheduleInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
-	153, // 268: ticketrail.gosdk.wire.ScheduleInfo.next_runs:type_name -> google.protobuf.Timestamp
-	130, // 269: ticketrail.gosdk.wire.ScheduleInfo.runs:type_name -> ticketrail.gosdk.wire.ScheduleRun
-	153, // 270: ticketrail.gosdk.wire.ScheduleRun.planned_at:type_name -> google.protobuf.Timestamp
-	13,  // 271: ticketrail.gosdk.wire.ScheduleRun.outcome:type_name -> ticketrail.gosdk.wire.RunOutcome
-	153, // 272: ticketrail.gosdk.wire.ScheduleRun.at:type_name -> google.protobuf.Timestamp
-	53,  // 273: ticketrail.gosdk.wire.ScheduleRun.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	129, // 274: ticketrail.gosdk.wire.ListSchedulesResponse.schedules:type_name -> ticketrail.gosdk.wire.ScheduleInfo
-	27,  // 275: ticketrail.gosdk.wire.ListSchedulesResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	35,  // 276: ticketrail.gosdk.wire.PauseScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	21,  // 277: ticketrail.gosdk.wire.PauseScheduleRequest.pause:type_name -> ticketrail.gosdk.wire.Pause
-	60,  // 278: ticketrail.gosdk.wire.PauseScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	35,  // 279: ticketrail.gosdk.wire.ResumeScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	60,  // 280: ticketrail.gosdk.wire.ResumeScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	35,  // 281: ticketrail.gosdk.wire.TriggerScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	60,  // 282: ticketrail.gosdk.wire.TriggerScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	153, // 283: ticketrail.gosdk.wire.TriggerScheduleResponse.planned_at:type_name -> google.protobuf.Timestamp
-	53,  // 284: ticketrail.gosdk.wire.TriggerScheduleResponse.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	35,  // 285: ticketrail.gosdk.wire.DeleteScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	60,  // 286: ticketrail.gosdk.wire.DeleteScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	35,  // 287: ticketrail.gosdk.wire.PublishRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	47,  // 288: ticketrail.gosdk.wire.PublishRequest.events:type_name -> ticketrail.gosdk.wire.NewEvent
-	54,  // 289: ticketrail.gosdk.wire.PublishRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	60,  // 290: ticketrail.gosdk.wire.PublishResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	74,  // 291: ticketrail.gosdk.wire.PublishResponse.results:type_name -> ticketrail.gosdk.wire.PublishResult
-	292, // [292:292] is the sub-list for method output_type
-	292, // [292:292] is the sub-list for method input_type
-	292, // [292:292] is the sub-list for extension type_name
-	292, // [292:292] is the sub-list for extension extendee
-	0,   // [0:292] is the sub-list for field type_name
+	153, // 173: ticketrail.gosdk.wire.SagaDelivery.repeats_until:type_name -> google.protobuf.Timestamp
+	35,  // 174: ticketrail.gosdk.wire.SettleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	36,  // 175: ticketrail.gosdk.wire.SettleRequest.settlements:type_name -> ticketrail.gosdk.wire.Settlement
+	54,  // 176: ticketrail.gosdk.wire.SettleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	60,  // 177: ticketrail.gosdk.wire.SettleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	61,  // 178: ticketrail.gosdk.wire.SettleResponse.results:type_name -> ticketrail.gosdk.wire.SettleResult
+	35,  // 179: ticketrail.gosdk.wire.ExtendRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	98,  // 180: ticketrail.gosdk.wire.ExtendRequest.extensions:type_name -> ticketrail.gosdk.wire.Extension
+	54,  // 181: ticketrail.gosdk.wire.ExtendRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	154, // 182: ticketrail.gosdk.wire.Extension.lease:type_name -> google.protobuf.Duration
+	60,  // 183: ticketrail.gosdk.wire.ExtendResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	100, // 184: ticketrail.gosdk.wire.ExtendResponse.results:type_name -> ticketrail.gosdk.wire.ExtendResult
+	70,  // 185: ticketrail.gosdk.wire.ExtendResult.extended:type_name -> ticketrail.gosdk.wire.Extended
+	66,  // 186: ticketrail.gosdk.wire.ExtendResult.error:type_name -> ticketrail.gosdk.wire.ItemError
+	154, // 187: ticketrail.gosdk.wire.GetRequest.wait:type_name -> google.protobuf.Duration
+	103, // 188: ticketrail.gosdk.wire.GetResponse.message:type_name -> ticketrail.gosdk.wire.MessageInfo
+	27,  // 189: ticketrail.gosdk.wire.GetResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	109, // 190: ticketrail.gosdk.wire.GetResponse.outcome:type_name -> ticketrail.gosdk.wire.Outcome
+	91,  // 191: ticketrail.gosdk.wire.MessageInfo.message:type_name -> ticketrail.gosdk.wire.Message
+	8,   // 192: ticketrail.gosdk.wire.MessageInfo.state:type_name -> ticketrail.gosdk.wire.MessageState
+	153, // 193: ticketrail.gosdk.wire.MessageInfo.available_at:type_name -> google.protobuf.Timestamp
+	104, // 194: ticketrail.gosdk.wire.MessageInfo.lease:type_name -> ticketrail.gosdk.wire.Lease
+	105, // 195: ticketrail.gosdk.wire.MessageInfo.history:type_name -> ticketrail.gosdk.wire.Failure
+	153, // 196: ticketrail.gosdk.wire.MessageInfo.expires_at:type_name -> google.protobuf.Timestamp
+	45,  // 197: ticketrail.gosdk.wire.MessageInfo.retry:type_name -> ticketrail.gosdk.wire.RetryPolicy
+	94,  // 198: ticketrail.gosdk.wire.MessageInfo.saga:type_name -> ticketrail.gosdk.wire.SagaDelivery
+	106, // 199: ticketrail.gosdk.wire.MessageInfo.held_by:type_name -> ticketrail.gosdk.wire.HeldBy
+	153, // 200: ticketrail.gosdk.wire.MessageInfo.not_before:type_name -> google.protobuf.Timestamp
+	153, // 201: ticketrail.gosdk.wire.Lease.granted_at:type_name -> google.protobuf.Timestamp
+	154, // 202: ticketrail.gosdk.wire.Lease.remaining:type_name -> google.protobuf.Duration
+	153, // 203: ticketrail.gosdk.wire.Failure.started_at:type_name -> google.protobuf.Timestamp
+	153, // 204: ticketrail.gosdk.wire.Failure.failed_at:type_name -> google.protobuf.Timestamp
+	9,   // 205: ticketrail.gosdk.wire.Failure.class:type_name -> ticketrail.gosdk.wire.FailureClass
+	21,  // 206: ticketrail.gosdk.wire.HeldBy.pause:type_name -> ticketrail.gosdk.wire.Pause
+	24,  // 207: ticketrail.gosdk.wire.HeldBy.limit:type_name -> ticketrail.gosdk.wire.DeliveryLimit
+	107, // 208: ticketrail.gosdk.wire.HeldBy.group:type_name -> ticketrail.gosdk.wire.EarlierMessage
+	108, // 209: ticketrail.gosdk.wire.HeldBy.key:type_name -> ticketrail.gosdk.wire.KeyHold
+	10,  // 210: ticketrail.gosdk.wire.KeyHold.reason:type_name -> ticketrail.gosdk.wire.KeyHoldReason
+	153, // 211: ticketrail.gosdk.wire.KeyHold.more_at:type_name -> google.protobuf.Timestamp
+	153, // 212: ticketrail.gosdk.wire.Outcome.finished_at:type_name -> google.protobuf.Timestamp
+	153, // 213: ticketrail.gosdk.wire.Outcome.kept_until:type_name -> google.protobuf.Timestamp
+	35,  // 214: ticketrail.gosdk.wire.CancelRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	48,  // 215: ticketrail.gosdk.wire.CancelRequest.messages:type_name -> ticketrail.gosdk.wire.MessageRef
+	54,  // 216: ticketrail.gosdk.wire.CancelRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	60,  // 217: ticketrail.gosdk.wire.CancelResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	76,  // 218: ticketrail.gosdk.wire.CancelResponse.results:type_name -> ticketrail.gosdk.wire.CancelResult
+	35,  // 219: ticketrail.gosdk.wire.RescheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	50,  // 220: ticketrail.gosdk.wire.RescheduleRequest.reschedules:type_name -> ticketrail.gosdk.wire.Reschedule
+	54,  // 221: ticketrail.gosdk.wire.RescheduleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	60,  // 222: ticketrail.gosdk.wire.RescheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	79,  // 223: ticketrail.gosdk.wire.RescheduleResponse.results:type_name -> ticketrail.gosdk.wire.RescheduleResult
+	53,  // 224: ticketrail.gosdk.wire.GetSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	154, // 225: ticketrail.gosdk.wire.GetSagaRequest.wait:type_name -> google.protobuf.Duration
+	116, // 226: ticketrail.gosdk.wire.GetSagaResponse.saga:type_name -> ticketrail.gosdk.wire.Saga
+	27,  // 227: ticketrail.gosdk.wire.GetSagaResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	122, // 228: ticketrail.gosdk.wire.GetSagaResponse.items:type_name -> ticketrail.gosdk.wire.SagaItem
+	53,  // 229: ticketrail.gosdk.wire.Saga.key:type_name -> ticketrail.gosdk.wire.SagaKey
+	7,   // 230: ticketrail.gosdk.wire.Saga.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
+	153, // 231: ticketrail.gosdk.wire.Saga.started_at:type_name -> google.protobuf.Timestamp
+	153, // 232: ticketrail.gosdk.wire.Saga.phase_since:type_name -> google.protobuf.Timestamp
+	153, // 233: ticketrail.gosdk.wire.Saga.deadline:type_name -> google.protobuf.Timestamp
+	117, // 234: ticketrail.gosdk.wire.Saga.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	120, // 235: ticketrail.gosdk.wire.Saga.events:type_name -> ticketrail.gosdk.wire.SagaEvent
+	152, // 236: ticketrail.gosdk.wire.Saga.headers:type_name -> ticketrail.gosdk.wire.Saga.HeadersEntry
+	117, // 237: ticketrail.gosdk.wire.Saga.current:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	121, // 238: ticketrail.gosdk.wire.Saga.failure:type_name -> ticketrail.gosdk.wire.SagaFailure
+	11,  // 239: ticketrail.gosdk.wire.SagaStepStatus.state:type_name -> ticketrail.gosdk.wire.SagaStepState
+	153, // 240: ticketrail.gosdk.wire.SagaStepStatus.since:type_name -> google.protobuf.Timestamp
+	154, // 241: ticketrail.gosdk.wire.SagaStepStatus.window_remaining:type_name -> google.protobuf.Duration
+	153, // 242: ticketrail.gosdk.wire.SagaStepStatus.wait_until:type_name -> google.protobuf.Timestamp
+	105, // 243: ticketrail.gosdk.wire.SagaStepStatus.last_failure:type_name -> ticketrail.gosdk.wire.Failure
+	153, // 244: ticketrail.gosdk.wire.SagaStepStatus.next_attempt_at:type_name -> google.protobuf.Timestamp
+	104, // 245: ticketrail.gosdk.wire.SagaStepStatus.lease:type_name -> ticketrail.gosdk.wire.Lease
+	118, // 246: ticketrail.gosdk.wire.SagaStepStatus.past:type_name -> ticketrail.gosdk.wire.SagaPastAttempts
+	119, // 247: ticketrail.gosdk.wire.SagaStepStatus.items:type_name -> ticketrail.gosdk.wire.SagaItems
+	108, // 248: ticketrail.gosdk.wire.SagaStepStatus.key_hold:type_name -> ticketrail.gosdk.wire.KeyHold
+	105, // 249: ticketrail.gosdk.wire.SagaPastAttempts.last_failure:type_name -> ticketrail.gosdk.wire.Failure
+	105, // 250: ticketrail.gosdk.wire.SagaPastAttempts.in_doubt:type_name -> ticketrail.gosdk.wire.Failure
+	117, // 251: ticketrail.gosdk.wire.SagaItems.open:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	153, // 252: ticketrail.gosdk.wire.SagaEvent.at:type_name -> google.protobuf.Timestamp
+	117, // 253: ticketrail.gosdk.wire.SagaItem.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	35,  // 254: ticketrail.gosdk.wire.PutScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	124, // 255: ticketrail.gosdk.wire.PutScheduleRequest.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
+	12,  // 256: ticketrail.gosdk.wire.ScheduleSettings.overlap:type_name -> ticketrail.gosdk.wire.Overlap
+	153, // 257: ticketrail.gosdk.wire.ScheduleSettings.start:type_name -> google.protobuf.Timestamp
+	153, // 258: ticketrail.gosdk.wire.ScheduleSettings.end:type_name -> google.protobuf.Timestamp
+	43,  // 259: ticketrail.gosdk.wire.ScheduleSettings.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
+	46,  // 260: ticketrail.gosdk.wire.ScheduleSettings.publish:type_name -> ticketrail.gosdk.wire.Publish
+	125, // 261: ticketrail.gosdk.wire.ScheduleSettings.saga:type_name -> ticketrail.gosdk.wire.ScheduledSaga
+	60,  // 262: ticketrail.gosdk.wire.PutScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	153, // 263: ticketrail.gosdk.wire.PutScheduleResponse.next_runs:type_name -> google.protobuf.Timestamp
+	129, // 264: ticketrail.gosdk.wire.GetScheduleResponse.schedule:type_name -> ticketrail.gosdk.wire.ScheduleInfo
+	27,  // 265: ticketrail.gosdk.wire.GetScheduleResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	124, // 266: ticketrail.gosdk.wire.ScheduleInfo.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
+	153, // 267: ticketrail.gosdk.wire.ScheduleInfo.created_at:type_name -> google.protobuf.Timestamp
+	21,  // 268: ticketrail.gosdk.wire.ScheduleInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
+	153, // 269: ticketrail.gosdk.wire.ScheduleInfo.next_runs:type_name -> google.protobuf.Timestamp
+	130, // 270: ticketrail.gosdk.wire.ScheduleInfo.runs:type_name -> ticketrail.gosdk.wire.ScheduleRun
+	153, // 271: ticketrail.gosdk.wire.ScheduleRun.planned_at:type_name -> google.protobuf.Timestamp
+	13,  // 272: ticketrail.gosdk.wire.ScheduleRun.outcome:type_name -> ticketrail.gosdk.wire.RunOutcome
+	153, // 273: ticketrail.gosdk.wire.ScheduleRun.at:type_name -> google.protobuf.Timestamp
+	53,  // 274: ticketrail.gosdk.wire.ScheduleRun.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	129, // 275: ticketrail.gosdk.wire.ListSchedulesResponse.schedules:type_name -> ticketrail.gosdk.wire.ScheduleInfo
+	27,  // 276: ticketrail.gosdk.wire.ListSchedulesResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	35,  // 277: ticketrail.gosdk.wire.PauseScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	21,  // 278: ticketrail.gosdk.wire.PauseScheduleRequest.pause:type_name -> ticketrail.gosdk.wire.Pause
+	60,  // 279: ticketrail.gosdk.wire.PauseScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	35,  // 280: ticketrail.gosdk.wire.ResumeScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	60,  // 281: ticketrail.gosdk.wire.ResumeScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	35,  // 282: ticketrail.gosdk.wire.TriggerScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	60,  // 283: ticketrail.gosdk.wire.TriggerScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	153, // 284: ticketrail.gosdk.wire.TriggerScheduleResponse.planned_at:type_name -> google.protobuf.Timestamp
+	53,  // 285: ticketrail.gosdk.wire.TriggerScheduleResponse.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	35,  // 286: ticketrail.gosdk.wire.DeleteScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	60,  // 287: ticketrail.gosdk.wire.DeleteScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	35,  // 288: ticketrail.gosdk.wire.PublishRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	47,  // 289: ticketrail.gosdk.wire.PublishRequest.events:type_name -> ticketrail.gosdk.wire.NewEvent
+	54,  // 290: ticketrail.gosdk.wire.PublishRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	60,  // 291: ticketrail.gosdk.wire.PublishResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	74,  // 292: ticketrail.gosdk.wire.PublishResponse.results:type_name -> ticketrail.gosdk.wire.PublishResult
+	293, // [293:293] is the sub-list for method output_type
+	293, // [293:293] is the sub-list for method input_type
+	293, // [293:293] is the sub-list for extension type_name
+	293, // [293:293] is the sub-list for extension extendee
+	0,   // [0:293] is the sub-list for field type_name
 }
 
 func init() { file_ticketrail_gosdk_wire_proto_init() }

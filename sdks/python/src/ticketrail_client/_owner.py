@@ -11,11 +11,25 @@ from functools import partial
 from typing import NamedTuple
 
 from . import _time
+from ._errors import PermanentError
 from ._inbox import Change, Record, Store
 from ._task import Call
 
 # How far the inbox's clock may be behind the cluster's. It matters only for records without an owner.
 _SKEW_MS = 3_600_000
+_REUSED = (
+    "expected the input of the earlier saga with this id, which this one may repeat, but it has another; "
+    "if it is a new saga, start it with another id"
+)
+
+
+class _Start(NamedTuple):
+    """What a delivery says about the start of its saga."""
+
+    at: int
+    repeats_since: int | None
+    repeats_until: int
+    checksum: int
 
 
 class _Owner(NamedTuple):
@@ -27,21 +41,26 @@ class _Owner(NamedTuple):
     latest: int
     # When this record was created, on the inbox's clock.
     created: int
+    # Of the newest saga's input.
+    checksum: int = 0
 
-    def origin(self, started: int, repeats_since: int | None) -> int:
-        """The start that a saga's records go by: its own, or that of the saga which it repeats."""
-        return self.latest if repeats_since is not None and self.latest >= repeats_since else started
+    def origin(self, start: _Start) -> int | None:
+        """The start that a saga's records go by: its own, or that of the saga which it repeats. None if either may be right."""
+        if start.repeats_since is None or self.latest == start.at or not start.repeats_since <= self.latest <= start.repeats_until:
+            return start.at
+        return self.latest if self.checksum == start.checksum else None
 
 
 def _decode(record: Record | None) -> _Owner | None:
-    numbers = (record.result or b"").split() if record else []
-    return _Owner(*map(int, numbers[:3])) if len(numbers) >= 3 and all(map(bytes.isdigit, numbers[:3])) else None
+    numbers = (record.result or b"").split()[:4] if record else []
+    return _Owner(*map(int, numbers)) if len(numbers) >= 3 and all(map(bytes.isdigit, numbers)) else None
 
 
-def _enter(started: int, repeats_since: int | None, is_taken: bool, record: Record | None, now: datetime) -> Record:
-    owner = _decode(record) or _Owner(started, started, _time.millis(now))
-    latest = max(owner.latest, owner.origin(started, repeats_since))
-    return Record("done", 1, now, result=b"%d %d %d" % (0 if is_taken else owner.first, latest, owner.created))
+def _enter(start: _Start, is_taken: bool, record: Record | None, now: datetime) -> Record:
+    owner = _decode(record) or _Owner(start.at, start.at, _time.millis(now), start.checksum)
+    if owner.origin(start) == start.at > owner.latest:
+        owner = owner._replace(latest=start.at, checksum=start.checksum)
+    return Record("done", 1, now, result=b"%d %d %d %d" % (owner._replace(first=0) if is_taken else owner))
 
 
 def _unless_older(earliest: int, change: Change, record: Record | None, now: datetime) -> Record:
@@ -55,11 +74,17 @@ async def change_own(store: Store, call: Call, change: Change) -> Record:
         return await store(call.forward_key, change)
     started = _time.millis(_time.from_timestamp(saga.started_at))
     repeats_since = _time.millis(_time.from_timestamp(saga.repeats_since)) if saga.HasField("repeats_since") else None
+    start = _Start(started, repeats_since, _time.millis(_time.from_timestamp(saga.repeats_until)), saga.input_checksum)
     is_taken = False
     while True:
-        owner = _decode(await store(call._key("saga"), partial(_enter, started, repeats_since, is_taken)))
+        owner = _decode(await store(call._key("saga"), partial(_enter, start, is_taken)))
         assert owner is not None
-        if (origin := owner.origin(started, repeats_since)) != owner.first:
+        if (origin := owner.origin(start)) is None:
+            if not call.undo:
+                raise PermanentError("SAGA_ID_REUSED", _REUSED)
+            # The undo of a refused step must leave the earlier saga's record alone.
+            origin = started
+        if origin != owner.first:
             call.forward_key = call._key(f"do@{origin}")
             call.idempotency_key = saga.idempotency_key = call._key(f"undo@{origin}") if call.undo else call.forward_key
             return await store(call.forward_key, change)

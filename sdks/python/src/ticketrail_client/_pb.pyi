@@ -465,6 +465,8 @@ class SagaDelivery(_Message):
     started_at: Timestamp
     repeats_since: Timestamp
     skipped: Duration
+    repeats_until: Timestamp
+    input_checksum: int
     def __init__(
         self,
         *,
@@ -476,6 +478,8 @@ class SagaDelivery(_Message):
         started_at: Timestamp | None = ...,
         repeats_since: Timestamp | None = ...,
         skipped: Duration | None = ...,
+        repeats_until: Timestamp | None = ...,
+        input_checksum: int | None = ...,
     ) -> None: ...
 
 class SagaKey(_Message):

@@ -27,7 +27,13 @@ export function deliveredOf(delivery: Delivery, serial: number): Delivered {
     firstEnqueuedAtMs: Math.floor(toMs(delivery.firstEnqueuedAt ?? message.enqueuedAt) ?? 0),
     progress: delivery.progress,
     outboxRow: takeRow(message),
-    sagaTimes: saga && { startedAt: toMs(saga.startedAt), repeatsSince: toMs(saga.repeatsSince), skipped: toMs(saga.skipped) },
+    sagaTimes: saga && {
+      startedAt: toMs(saga.startedAt),
+      repeatsSince: toMs(saga.repeatsSince),
+      repeatsUntil: toMs(saga.repeatsUntil),
+      inputChecksum: saga.inputChecksum,
+      skipped: toMs(saga.skipped),
+    },
     task: {
       id,
       queue,

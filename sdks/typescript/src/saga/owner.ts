@@ -4,12 +4,15 @@
 // an owner record, which tells those sagas apart by their start. The first keeps the plain keys, and each later one gets its own.
 
 import type { SagaTimes } from "../worker/protocol.js";
-import type { SagaStep } from "../worker/task.js";
+import { type SagaStep, TaskError } from "../worker/task.js";
 import { keyOf } from "./call.js";
 import type { StepRecord, Store, Transition } from "./record.js";
 
 /** How far the inbox's clock may be behind the cluster's. It matters only for records without an owner. */
 const SKEW_MS = 3_600_000;
+const REUSED =
+  "expected the input of the earlier saga with this id, which this one may repeat, but it has another; " +
+  "if it is a new saga, start it with another id";
 
 /** All times are whole milliseconds since 1970. */
 interface Owner {
@@ -19,22 +22,34 @@ interface Owner {
   latest: number;
   /** When this record was created, on the inbox's clock. */
   created: number;
+  /** Of the newest saga's input. */
+  checksum: number;
+}
+
+interface Entered extends Owner {
+  /** The start that the saga's records go by: its own, or that of the saga which it repeats. */
+  origin: number;
+  /** Whether it may be a repeat with a changed input, or a new saga. */
+  isAmbiguous: boolean;
 }
 
 /** Changes the record of this saga's step. `origin` is the start in its keys, unless they are plain. */
 export async function changeOwn<T>(
   store: Store,
   saga: SagaStep,
-  { startedAt, repeatsSince }: SagaTimes,
+  times: SagaTimes,
   transition: Transition<T>,
 ): Promise<{ told: T; origin?: number }> {
+  const { startedAt, repeatsSince } = times;
   const plainKey = keyOf(saga, "do");
   if (startedAt === undefined) return { told: await store.change(plainKey, transition) };
   for (let isTaken = false; ; isTaken = true) {
-    const { first, created, origin } = await store.change(
+    const { first, created, origin, isAmbiguous } = await store.change(
       keyOf(saga, "saga"),
-      enter(Math.floor(startedAt), repeatsSince, isTaken),
+      enter(Math.floor(startedAt), times, isTaken),
     );
+    // The undo of a refused step has keys of its own, and leaves the earlier saga's record alone.
+    if (isAmbiguous && !saga.undo) throw TaskError.permanent("SAGA_ID_REUSED", REUSED);
     if (origin !== first) return { told: await store.change(keyOf(saga, "do", origin), transition), origin };
     // A record that is older than its owner record, and than the saga itself, is that of an earlier saga.
     // One that has failed is as good as none, and older workers must find this saga's record there.
@@ -48,21 +63,26 @@ export async function changeOwn<T>(
   }
 }
 
-/** Notes a saga. Its origin is the start that its records go by: its own, or that of the saga which it repeats. */
-function enter(started: number, repeatsSince: number | undefined, isTaken: boolean): Transition<Owner & { origin: number }> {
+/** Notes a saga in the owner record. */
+function enter(started: number, times: SagaTimes, isTaken: boolean): Transition<Entered> {
+  const { repeatsSince = Infinity, repeatsUntil = 0, inputChecksum: checksum = 0 } = times;
   return (record, now) => {
-    const known = ownerIn(record) ?? { first: started, latest: started, created: Math.floor(now) };
-    const origin = repeatsSince !== undefined && known.latest >= repeatsSince ? known.latest : started;
-    const owner = { first: isTaken ? 0 : known.first, latest: Math.max(known.latest, origin), created: known.created };
-    const result = Buffer.from(`${owner.first} ${owner.latest} ${owner.created}`);
+    const owner = ownerIn(record) ?? { first: started, latest: started, created: Math.floor(now), checksum };
+    const mayRepeat = owner.latest !== started && repeatsSince <= owner.latest && owner.latest <= repeatsUntil;
+    const isAmbiguous = mayRepeat && owner.checksum !== checksum;
+    if (!mayRepeat && started > owner.latest) Object.assign(owner, { latest: started, checksum });
+    if (isTaken) owner.first = 0;
+    const result = Buffer.from(`${owner.first} ${owner.latest} ${owner.created} ${owner.checksum}`);
     return [
       { state: { name: "done", result }, epoch: 1, changedAt: now },
-      { ...owner, origin },
+      { ...owner, origin: mayRepeat && !isAmbiguous ? owner.latest : started, isAmbiguous },
     ];
   };
 }
 
 function ownerIn(record: StepRecord | undefined): Owner | undefined {
-  const numbers = record?.state.name === "done" && /^(\d+) (\d+) (\d+)/.exec(Buffer.from(record.state.result).toString());
-  return numbers ? { first: Number(numbers[1]), latest: Number(numbers[2]), created: Number(numbers[3]) } : undefined;
+  const numbers = record?.state.name === "done" && /^\d+( \d+){2,3}/.exec(Buffer.from(record.state.result).toString());
+  if (!numbers) return undefined;
+  const [first = 0, latest = 0, created = 0, checksum = 0] = numbers[0].split(" ").map(Number);
+  return { first, latest, created, checksum };
 }

@@ -30,6 +30,9 @@ export interface SagaTimes {
   startedAt?: number | undefined;
   /** Set for a start that was resent after a restore: it repeats a saga that started at this time or later. */
   repeatsSince?: number | undefined;
+  /** The latest start of such a saga. */
+  repeatsUntil?: number | undefined;
+  inputChecksum?: number | undefined;
   /** How much time a test server has skipped. */
   skipped?: number | undefined;
 }

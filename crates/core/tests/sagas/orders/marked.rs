@@ -134,6 +134,9 @@ fn a_worker_learns_which_lost_sagas_this_one_may_repeat() -> Done {
         let step =
             work_off(world, "payment.hold")?.pop().and_then(|delivery| delivery.saga).ok_or("expected a step")?;
         let started_at = step.started_at.ok_or("expected a start")?;
+        let ends_before_start = step.repeats_until.map(|until| until.0 + HOUR <= started_at.0);
+        assert_eq!(ends_before_start, step.repeats_since.map(|_| id == "after the retention"), "{id}");
+        assert!(step.repeats_until.is_none_or(|until| until.0 <= started_at.0 + 60_000), "{id}");
         Ok::<_, String>(step.repeats_since.map(|since| started_at.0 - since.0))
     };
     assert_eq!(reach(&mut world, "never restored", &[])?, None);
@@ -142,10 +145,13 @@ fn a_worker_learns_which_lost_sagas_this_one_may_repeat() -> Done {
     let moment = world.now.cluster;
     restore(&mut world, 1_000)?;
     assert_eq!(reach(&mut world, "after a restore", &[])?, Some(HOUR));
-    world.outage(2 * HOUR)?;
+    // A lost saga may have run for these minutes. One that this cluster has started since is no twin.
+    world.outage(HOUR + 5 * 60_000)?;
+    assert_eq!(reach(&mut world, "after the retention", &[])?, Some(world.now.cluster - moment));
+    world.outage(HOUR)?;
     assert_eq!(reach(&mut world, "long after it", &[])?, None);
     assert_eq!(reach(&mut world, "resent", &[resent()])?, Some(world.now.cluster - moment + life));
-    for (id, age, expected) in [("an old row", 4 * WEEK, 4 * WEEK + 60_000), ("a new row", 0, HOUR)] {
+    for (id, age, expected) in [("an old row", 4 * WEEK, 4 * WEEK + HOUR), ("a new row", 0, life)] {
         let first_sent = ("ticketrail-first-sent", (world.now.cluster - age).to_string());
         assert_eq!(reach(&mut world, id, &[resent(), first_sent])?, Some(expected), "{id}");
     }
@@ -155,6 +161,26 @@ fn a_worker_learns_which_lost_sagas_this_one_may_repeat() -> Done {
     let moment = world.now.cluster;
     restore(&mut world, 1_000)?;
     assert_eq!(reach(&mut world, "restored much later", &[resent()])?, Some(world.now.cluster - moment + life));
+    Ok(())
+}
+
+#[test]
+fn each_message_has_the_checksum_of_the_whole_input() -> Done {
+    let checksum = |world: &mut World, queue: &str| {
+        let step = work_off(world, queue)?.pop().and_then(|delivery| delivery.saga);
+        step.map(|step| step.input_checksum).ok_or_else(|| "expected a step".to_owned())
+    };
+    let mut seen = std::collections::BTreeSet::new();
+    // The longer inputs are stored in pages, and differ only in the last.
+    for (padding, customer) in [(0, 1), (0, 2), (40_000, 1), (40_000, 2)] {
+        let input = format!(r#"{{"lines": [{{"sku": "mug"}}], {}"customer": {customer}}}"#, " ".repeat(padding));
+        let mut world = started([each("lines", "input.lines", vec![reserve()]), vec![pay()]].concat(), &input)?;
+        let of_item = checksum(&mut world, "stock.reserve")?;
+        assert_eq!(checksum(&mut world, "payment.hold")?, of_item);
+        assert!(seen.insert(of_item), "{padding}, {customer}");
+    }
+    // Inboxes store it: the upper half of XXH3.
+    assert_eq!(checksum(&mut started(vec![pay()], "")?, "payment.hold")?, 0x2d06_8005);
     Ok(())
 }
 

@@ -225,20 +225,52 @@ fn to_delivery(message: pb::PolledMessage) -> Result<Delivery, String> {
 }
 
 fn of_saga(delivery: SagaDelivery) -> pb::SagaStep {
-    let SagaDelivery { message: SagaMessage { saga, step, undo }, outputs, started_at, repeats_since } = delivery;
+    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum } = delivery;
+    let SagaMessage { saga, step, undo } = message;
     let outputs = outputs.into_iter().map(|SagaOutput { step, output }| pb::SagaOutput { step, output });
     // A shadow has no messages.
     let SagaKey { namespace, definition, id, shadow: _ } = saga;
-    let [started_at_ms, repeats_since_ms] = [started_at, repeats_since].map(|time| time.map(|time| time.0));
-    pb::SagaStep { namespace, definition, id, step, undo, outputs: outputs.collect(), started_at_ms, repeats_since_ms }
+    let [started_at_ms, repeats_since_ms, repeats_until_ms] =
+        [started_at, repeats_since, repeats_until].map(|time| time.map(|time| time.0));
+    pb::SagaStep {
+        namespace,
+        definition,
+        id,
+        step,
+        undo,
+        outputs: outputs.collect(),
+        started_at_ms,
+        repeats_since_ms,
+        repeats_until_ms,
+        input_checksum,
+    }
 }
 
 fn to_saga(work: pb::SagaStep) -> SagaDelivery {
-    let pb::SagaStep { namespace, definition, id, step, undo, outputs, started_at_ms, repeats_since_ms } = work;
+    let pb::SagaStep {
+        namespace,
+        definition,
+        id,
+        step,
+        undo,
+        outputs,
+        started_at_ms,
+        repeats_since_ms,
+        repeats_until_ms,
+        input_checksum,
+    } = work;
     let outputs = outputs.into_iter().map(|pb::SagaOutput { step, output }| SagaOutput { step, output });
     let saga = SagaKey { namespace, definition, id, shadow: false };
-    let [started_at, repeats_since] = [started_at_ms, repeats_since_ms].map(|time| time.map(Timestamp));
-    SagaDelivery { message: SagaMessage { saga, step, undo }, outputs: outputs.collect(), started_at, repeats_since }
+    let [started_at, repeats_since, repeats_until] =
+        [started_at_ms, repeats_since_ms, repeats_until_ms].map(|time| time.map(Timestamp));
+    SagaDelivery {
+        message: SagaMessage { saga, step, undo },
+        outputs: outputs.collect(),
+        started_at,
+        repeats_since,
+        repeats_until,
+        input_checksum,
+    }
 }
 
 fn of_dead_letter(letter: DeadLetter) -> pb::DeadLetter {
@@ -313,8 +345,15 @@ mod tests {
         let saga = SagaKey { namespace: "shop".into(), definition: "order".into(), id: "o-1".into(), shadow: false };
         let outputs = ["reserve", "check"].map(|step| SagaOutput { step: step.into(), output: "42".into() });
         let message = SagaMessage { saga, step: "pay".into(), undo: true };
-        let (started_at, repeats_since) = (Some(Timestamp(9)), Some(Timestamp(2)));
-        let step = SagaDelivery { message, outputs: outputs.into(), started_at, repeats_since };
+        let [started_at, repeats_since, repeats_until] = [9, 2, 5].map(|ms| Some(Timestamp(ms)));
+        let step = SagaDelivery {
+            message,
+            outputs: outputs.into(),
+            started_at,
+            repeats_since,
+            repeats_until,
+            input_checksum: 7,
+        };
         let sent = Delivery { saga: Some(step), ..delivery(None) };
         assert_eq!(to_delivery(of_delivery(sent.clone())), Ok(sent));
     }

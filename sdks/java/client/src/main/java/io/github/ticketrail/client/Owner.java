@@ -14,17 +14,29 @@ import java.util.regex.Pattern;
  * @param first the start of the saga that has the plain keys; 0 for one that an SDK before 0.4.0 has served
  * @param latest the start of the newest saga with this id
  * @param created when the owner row was created, on the inbox's clock
+ * @param checksum of the newest saga's input
  */
-record Owner(long first, long latest, long created) {
+record Owner(long first, long latest, long created, long checksum) {
     /** How far the inbox's clock may be behind the cluster's. It matters only for records without an owner. */
     private static final long SKEW = 3_600_000;
-    private static final Pattern ENCODED = Pattern.compile("(\\d{1,18}) (\\d{1,18}) (\\d{1,18})");
+    private static final Pattern ENCODED = Pattern.compile("(\\d{1,18}) (\\d{1,18}) (\\d{1,18})(?: (\\d{1,18}))?");
+    private static final String REUSED = "expected the input of the earlier saga with this id, which this one may repeat, but it has another; "
+            + "if it is a new saga, start it with another id";
 
     /** The start of a saga, and the earliest start of one that it repeats, if it was resent. */
-    private record Start(long at, boolean isResent, long since) {
+    private record Start(long at, boolean isResent, long since, long until, long checksum) {
+        boolean mayRepeat(Owner owner) {
+            return isResent && owner.latest != at && since <= owner.latest && owner.latest <= until;
+        }
+
+        /** Whether it may be a repeat with a changed input, or a new saga. */
+        boolean isAmbiguous(Owner owner) {
+            return mayRepeat(owner) && owner.checksum != checksum;
+        }
+
         /** The start that its records go by. It is the same before and after the saga has entered the owner row. */
         long origin(Owner owner) {
-            return isResent && owner.latest >= since ? owner.latest : at;
+            return mayRepeat(owner) && !isAmbiguous(owner) ? owner.latest : at;
         }
     }
 
@@ -36,8 +48,13 @@ record Owner(long first, long latest, long created) {
             return records.change(saga.forwardKey(), change);
         }
         Start start = new Start(Wire.instant(work.getStartedAt()).toEpochMilli(), work.hasRepeatsSince(),
-                Wire.instant(work.hasRepeatsSince() ? work.getRepeatsSince() : work.getStartedAt()).toEpochMilli());
+                Wire.instant(work.hasRepeatsSince() ? work.getRepeatsSince() : work.getStartedAt()).toEpochMilli(),
+                Wire.instant(work.getRepeatsUntil()).toEpochMilli(), Integer.toUnsignedLong(work.getInputChecksum()));
         Owner owner = enter(records, saga, start, false);
+        // The undo of a refused step has keys of its own, and leaves the earlier saga's record alone.
+        if (start.isAmbiguous(owner) && !work.getUndo()) {
+            throw TaskException.permanent("SAGA_ID_REUSED", REUSED);
+        }
         if (start.origin(owner) == owner.first) {
             // A record that is older than its owner row, and than the saga itself, is that of an earlier saga.
             // One that has failed is as good as none, and older workers must find this saga's record there.
@@ -59,8 +76,11 @@ record Owner(long first, long latest, long created) {
     private static Owner enter(StepRecord.Store records, SagaDelivery saga, Start start, boolean isTaken) {
         StepRecord.Changed entered = records.change(saga.key("saga"), (before, now) -> {
             Owner known = of(before, start, now);
-            long latest = Math.max(known.latest, start.origin(known));
-            ByteString result = ByteString.copyFromUtf8((isTaken ? 0 : known.first) + " " + latest + " " + known.created);
+            if (!start.mayRepeat(known) && start.at > known.latest) {
+                known = new Owner(known.first, start.at, known.created, start.checksum);
+            }
+            ByteString result =
+                    ByteString.copyFromUtf8((isTaken ? 0 : known.first) + " " + known.latest + " " + known.created + " " + known.checksum);
             return new StepRecord(State.DONE, false, 1, result, null, now);
         });
         return of(entered.record(), start, entered.now());
@@ -69,7 +89,8 @@ record Owner(long first, long latest, long created) {
     private static Owner of(StepRecord row, Start start, Instant now) {
         Matcher numbers = ENCODED.matcher(row.result() == null ? "" : row.result().toStringUtf8());
         return numbers.lookingAt()
-                ? new Owner(Long.parseLong(numbers.group(1)), Long.parseLong(numbers.group(2)), Long.parseLong(numbers.group(3)))
-                : new Owner(start.at, start.at, now.toEpochMilli());
+                ? new Owner(Long.parseLong(numbers.group(1)), Long.parseLong(numbers.group(2)), Long.parseLong(numbers.group(3)),
+                          numbers.group(4) == null ? 0 : Long.parseLong(numbers.group(4)))
+                : new Owner(start.at, start.at, now.toEpochMilli(), start.checksum);
     }
 }

@@ -44,9 +44,9 @@ class OwnerTest {
         run(saga(second));
         run(saga(first));
         Instant now = Instant.now();
-        run(saga(now).setRepeatsSince(Wire.timestamp(second)));
-        run(saga(now).setRepeatsSince(Wire.timestamp(second)).setUndo(true));
-        run(saga(now).setRepeatsSince(Wire.timestamp(second.plusMillis(1))));
+        run(saga(now).setRepeatsUntil(Wire.timestamp(now)).setRepeatsSince(Wire.timestamp(second)));
+        run(saga(now).setRepeatsUntil(Wire.timestamp(now)).setRepeatsSince(Wire.timestamp(second)).setUndo(true));
+        run(saga(now).setRepeatsUntil(Wire.timestamp(now)).setRepeatsSince(Wire.timestamp(second.plusMillis(1))));
         assertEquals(
                 List.of("default|order|pay|do|o-1", key("do", second), key("undo", second) + " of " + key("do", second), key("do", now)),
                 keys);
