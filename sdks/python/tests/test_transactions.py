@@ -169,6 +169,7 @@ def test_a_handlers_search_path_ends_with_it(server: Server, name: str, stack: P
 
     async def handle() -> Any:
         async with inbox._begin(60, False, for_handler=True) as db:
+            await db.change("key", _inbox.end_undo)
             await db.guarded(lambda: resolved(work(None, db.db)))
 
     with psycopg.connect(stack.url) as other:

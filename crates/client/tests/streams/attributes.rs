@@ -93,15 +93,15 @@ async fn a_handler_that_changes_its_path_leaves_each_marker_in_the_same_inbox() 
 }
 
 #[tokio::test]
-async fn a_path_to_another_inbox_is_refused_if_it_could_outlast_the_handler() {
+async fn a_path_to_another_inbox_is_taken_back_or_refused() {
     let (database, db) = installed().await;
     for schema in ["app", "tenant"] {
         let install = format!("CREATE SCHEMA {schema}; SET search_path = {schema}; {}", PostgresInbox::SCHEMA);
         db.batch_execute(&install).await.expect("an inbox");
     }
     let config = database.config();
-    // This inbox sets its path anew in each transaction, and the next one for the session.
-    let local = PostgresInbox::connect(&format!("{config} options='-c search_path=app'")).expect("an inbox");
+    // The path of this inbox is its connection's default. That of the next is set by a statement.
+    let default = PostgresInbox::connect(&format!("{config} options='-c search_path=app'")).expect("an inbox");
     let session = PostgresInbox::with_connector(1, move || {
         let config = config.clone();
         async move {
@@ -110,10 +110,10 @@ async fn a_path_to_another_inbox_is_refused_if_it_could_outlast_the_handler() {
         }
     });
     for (inbox, sql, verdict, markers) in [
-        (&local, "SET search_path = tenant", "retry 55000", 0),
-        (&local, "SET search_path = tenant; SET search_path = app", "ack", 1),
-        (&local, "SET LOCAL search_path = without_inbox", "ack", 1),
-        (&local, "SET LOCAL search_path = without_inbox, app", "ack", 1),
+        (&default, "SET search_path = tenant", "ack", 1),
+        (&default, "SET search_path = tenant; SET search_path = app", "ack", 1),
+        (&default, "SET LOCAL search_path = without_inbox", "ack", 1),
+        (&default, "SET LOCAL search_path = without_inbox, app", "ack", 1),
         (&session, "RESET ALL", "retry 55000", 0),
         (&session, "SET search_path = tenant", "ack", 1),
         (&session, "SET search_path = tenant; SET LOCAL search_path = app", "ack", 1),

@@ -307,6 +307,7 @@ impl World {
                     let mut start = StartSaga { search_keys: vec![name.name.clone()], ..target.start.clone() };
                     if planned.0 <= self.restored_at {
                         start.headers.insert(ticketrail_core::RESENT_HEADER.into(), "true".into());
+                        start.headers.insert("ticketrail-first-sent".into(), planned.0.to_string());
                     }
                     self.change_unheard(&SagaChange { saga: Some(key), verb: Some(SagaVerb::Start(start)) })?;
                 }

@@ -141,6 +141,13 @@ class JdbcTransactionsTest {
                 assertEquals(Outcome.Verdict.ACK, TestTask.of(change).id("m" + ++handled).run(worker).verdict(), change);
                 assertEquals(handled + " and 0", sql(tenants, markers), change);
             }
+            // A path that the pool has set may be a local one, so it cannot be restored for the session.
+            sql(only, "SET search_path = public");
+            only.commit();
+            assertEquals("55000", TestTask.of("SET search_path = tenant").id("refused").run(worker).code());
+            only.rollback();
+            assertEquals(Outcome.Verdict.ACK, TestTask.of("SET LOCAL search_path = without_inbox").id("next").run(worker).verdict());
+            assertEquals(handled + 1 + " and 0", sql(tenants, markers));
         }
     }
 
