@@ -46,7 +46,11 @@ class _Owner(NamedTuple):
 
     def origin(self, start: _Start) -> int | None:
         """The start that a saga's records go by: its own, or that of the saga which it repeats. None if either may be right."""
-        if start.repeats_since is None or self.latest == start.at or not start.repeats_since <= self.latest <= start.repeats_until:
+        if (
+            start.repeats_since is None
+            or self.latest == start.at
+            or not start.repeats_since <= self.latest <= start.repeats_until
+        ):
             return start.at
         return self.latest if self.checksum == start.checksum else None
 
