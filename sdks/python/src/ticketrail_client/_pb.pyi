@@ -441,6 +441,8 @@ class Delivery(_Message):
     own_limits_only: bool
     progress: bytes
     first_enqueued_at: Timestamp
+    lease_counted: bool
+    holds_key: bool
     def __init__(
         self,
         *,
@@ -454,6 +456,8 @@ class Delivery(_Message):
         own_limits_only: bool | None = ...,
         progress: bytes | None = ...,
         first_enqueued_at: Timestamp | None = ...,
+        lease_counted: bool | None = ...,
+        holds_key: bool | None = ...,
     ) -> None: ...
 
 class SagaDelivery(_Message):
@@ -467,6 +471,7 @@ class SagaDelivery(_Message):
     skipped: Duration
     repeats_until: Timestamp
     input_checksum: int
+    steps_before: int
     def __init__(
         self,
         *,
@@ -480,6 +485,7 @@ class SagaDelivery(_Message):
         skipped: Duration | None = ...,
         repeats_until: Timestamp | None = ...,
         input_checksum: int | None = ...,
+        steps_before: int | None = ...,
     ) -> None: ...
 
 class SagaKey(_Message):
