@@ -574,6 +574,7 @@ const (
 	KeyHoldReason_KEY_HOLD_REASON_PAUSED      KeyHoldReason = 1
 	KeyHoldReason_KEY_HOLD_REASON_MAX_LEASED  KeyHoldReason = 2
 	KeyHoldReason_KEY_HOLD_REASON_RATE        KeyHoldReason = 3
+	KeyHoldReason_KEY_HOLD_REASON_UNAVAILABLE KeyHoldReason = 4
 )
 
 // Enum value maps for KeyHoldReason.
@@ -583,12 +584,14 @@ var (
 		1: "KEY_HOLD_REASON_PAUSED",
 		2: "KEY_HOLD_REASON_MAX_LEASED",
 		3: "KEY_HOLD_REASON_RATE",
+		4: "KEY_HOLD_REASON_UNAVAILABLE",
 	}
 	KeyHoldReason_value = map[string]int32{
 		"KEY_HOLD_REASON_UNSPECIFIED": 0,
 		"KEY_HOLD_REASON_PAUSED":      1,
 		"KEY_HOLD_REASON_MAX_LEASED":  2,
 		"KEY_HOLD_REASON_RATE":        3,
+		"KEY_HOLD_REASON_UNAVAILABLE": 4,
 	}
 )
 
@@ -6939,6 +6942,8 @@ type Delivery struct {
 	OwnLimitsOnly   bool                   `protobuf:"varint,8,opt,name=own_limits_only,json=ownLimitsOnly,proto3" json:"own_limits_only,omitempty"`
 	Progress        []byte                 `protobuf:"bytes,9,opt,name=progress,proto3" json:"progress,omitempty"`
 	FirstEnqueuedAt *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=first_enqueued_at,json=firstEnqueuedAt,proto3" json:"first_enqueued_at,omitempty"`
+	LeaseCounted    *bool                  `protobuf:"varint,11,opt,name=lease_counted,json=leaseCounted,proto3,oneof" json:"lease_counted,omitempty"`
+	HoldsKey        bool                   `protobuf:"varint,12,opt,name=holds_key,json=holdsKey,proto3" json:"holds_key,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -7041,6 +7046,20 @@ func (x *Delivery) GetFirstEnqueuedAt() *timestamppb.Timestamp {
 		return x.FirstEnqueuedAt
 	}
 	return nil
+}
+
+func (x *Delivery) GetLeaseCounted() bool {
+	if x != nil && x.LeaseCounted != nil {
+		return *x.LeaseCounted
+	}
+	return false
+}
+
+func (x *Delivery) GetHoldsKey() bool {
+	if x != nil {
+		return x.HoldsKey
+	}
+	return false
 }
 
 type Message struct {
@@ -7379,6 +7398,7 @@ type SagaDelivery struct {
 	Skipped        *durationpb.Duration   `protobuf:"bytes,8,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	RepeatsUntil   *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=repeats_until,json=repeatsUntil,proto3" json:"repeats_until,omitempty"`
 	InputChecksum  uint32                 `protobuf:"fixed32,10,opt,name=input_checksum,json=inputChecksum,proto3" json:"input_checksum,omitempty"`
+	StepsBefore    uint32                 `protobuf:"varint,11,opt,name=steps_before,json=stepsBefore,proto3" json:"steps_before,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -7479,6 +7499,13 @@ func (x *SagaDelivery) GetRepeatsUntil() *timestamppb.Timestamp {
 func (x *SagaDelivery) GetInputChecksum() uint32 {
 	if x != nil {
 		return x.InputChecksum
+	}
+	return 0
+}
+
+func (x *SagaDelivery) GetStepsBefore() uint32 {
+	if x != nil {
+		return x.StepsBefore
 	}
 	return 0
 }
@@ -11808,7 +11835,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"deliveries\x12;\n" +
 	"\bposition\x18\x02 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\x125\n" +
 	"\x06origin\x18\x03 \x01(\v2\x1d.ticketrail.gosdk.wire.OriginR\x06origin\x121\n" +
-	"\x06waited\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x06waited\"\xc9\x03\n" +
+	"\x06waited\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x06waited\"\xa2\x04\n" +
 	"\bDelivery\x128\n" +
 	"\amessage\x18\x01 \x01(\v2\x1e.ticketrail.gosdk.wire.MessageR\amessage\x12\x1f\n" +
 	"\vlease_token\x18\x02 \x01(\fR\n" +
@@ -11821,7 +11848,10 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x0fown_limits_only\x18\b \x01(\bR\rownLimitsOnly\x12\x1a\n" +
 	"\bprogress\x18\t \x01(\fR\bprogress\x12F\n" +
 	"\x11first_enqueued_at\x18\n" +
-	" \x01(\v2\x1a.google.protobuf.TimestampR\x0ffirstEnqueuedAt\"\xc7\x05\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\x0ffirstEnqueuedAt\x12(\n" +
+	"\rlease_counted\x18\v \x01(\bH\x00R\fleaseCounted\x88\x01\x01\x12\x1b\n" +
+	"\tholds_key\x18\f \x01(\bR\bholdsKeyB\x10\n" +
+	"\x0e_lease_counted\"\xc7\x05\n" +
 	"\aMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x14\n" +
@@ -11861,7 +11891,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\bevent_id\x18\x02 \x01(\tR\aeventId\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1a\n" +
 	"\bsequence\x18\x04 \x01(\x04R\bsequence\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\bR\breplayed\"\xb4\x04\n" +
+	"\breplayed\x18\x05 \x01(\bR\breplayed\"\xd7\x04\n" +
 	"\fSagaDelivery\x122\n" +
 	"\x04saga\x18\x01 \x01(\v2\x1e.ticketrail.gosdk.wire.SagaKeyR\x04saga\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x12\n" +
@@ -11874,7 +11904,8 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\askipped\x18\b \x01(\v2\x19.google.protobuf.DurationR\askipped\x12?\n" +
 	"\rrepeats_until\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\frepeatsUntil\x12%\n" +
 	"\x0einput_checksum\x18\n" +
-	" \x01(\aR\rinputChecksum\x1a:\n" +
+	" \x01(\aR\rinputChecksum\x12!\n" +
+	"\fsteps_before\x18\v \x01(\rR\vstepsBefore\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xd1\x01\n" +
@@ -12287,12 +12318,13 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x19FAILURE_CLASS_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17FAILURE_CLASS_TRANSIENT\x10\x01\x12\x1b\n" +
 	"\x17FAILURE_CLASS_PERMANENT\x10\x02\x12\x1f\n" +
-	"\x1bFAILURE_CLASS_LEASE_EXPIRED\x10\x03*\x86\x01\n" +
+	"\x1bFAILURE_CLASS_LEASE_EXPIRED\x10\x03*\xa7\x01\n" +
 	"\rKeyHoldReason\x12\x1f\n" +
 	"\x1bKEY_HOLD_REASON_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16KEY_HOLD_REASON_PAUSED\x10\x01\x12\x1e\n" +
 	"\x1aKEY_HOLD_REASON_MAX_LEASED\x10\x02\x12\x18\n" +
-	"\x14KEY_HOLD_REASON_RATE\x10\x03*\xe8\x02\n" +
+	"\x14KEY_HOLD_REASON_RATE\x10\x03\x12\x1f\n" +
+	"\x1bKEY_HOLD_REASON_UNAVAILABLE\x10\x04*\xe8\x02\n" +
 	"\rSagaStepState\x12\x1f\n" +
 	"\x1bSAGA_STEP_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17SAGA_STEP_STATE_PENDING\x10\x01\x12\x18\n" +
@@ -12885,6 +12917,7 @@ func file_ticketrail_gosdk_wire_proto_init() {
 		(*SagaPartResult_Cancelled)(nil),
 		(*SagaPartResult_Error)(nil),
 	}
+	file_ticketrail_gosdk_wire_proto_msgTypes[76].OneofWrappers = []any{}
 	file_ticketrail_gosdk_wire_proto_msgTypes[86].OneofWrappers = []any{
 		(*ExtendResult_Extended)(nil),
 		(*ExtendResult_Error)(nil),
