@@ -48,10 +48,11 @@ pub(super) fn failing_source(stage: &Stage<'_>) -> anyhow::Result<()> {
     fs::write(&file, &old)?;
     stage.world.set_token(&judge.namespace, &old)?;
     let variables = [("TICKETRAIL_TOKEN_FILE", file.clone())];
-    // Each node reads the access file for itself.
+    // Each node reads the access file for itself. A refusal names the leader, which may know the token sooner.
+    let without_hints = [variables[0].clone(), ("TICKETRAIL_FOLLOW_HINTS", "false".into())];
     for node in &stage.world.nodes {
         let alone = json!({"addresses": [format!("https://{node}")], "token": null, "ca_file": stage.world.ca_file()});
-        let probe = stage.driver_with_variables(&variables, alone)?;
+        let probe = stage.driver_with_variables(&without_hints, alone)?;
         until("a node that knows the token", || probe.ask(send("other", "before")))?;
     }
     let driver = stage.driver_with_variables(&variables, json!({"token": null, "timeout_ms": 1_500}))?;
