@@ -15,7 +15,7 @@ from ticketrail_client.testing import Server
 
 PROGRAM = """
 import ctypes, os, time
-from ticketrail_client import AsyncClient, Client
+from ticketrail_client import AsyncClient, Client, MemoryInbox
 
 def handle(body: str, task):
     if body == "hangs" and task.receive_count == 1:
@@ -41,6 +41,12 @@ def workers():
         Client().queue(name + ".long").worker(handle, timeout=600),
         AsyncClient().queue(name + ".async").worker(handle_async),
     ]
+
+def with_inboxes():
+    from ticketrail_client.postgres import PostgresInbox
+    steps = Client().participant(MemoryInbox())
+    steps.step(name + ".step")(lambda _, call: call.task.time_left)
+    return [steps, Client().queue(name).worker(lambda _, task, db: task.time_left, inbox=PostgresInbox(os.environ["URL"]))]
 """
 COMMAND = ("-m", "ticketrail_client", "program:workers")
 
@@ -118,3 +124,13 @@ def test_a_program_that_cannot_work_ends_the_command(
     with running(server, tmp_path, "-m", "ticketrail_client", *arguments, QUEUE=name) as command:
         assert command.wait(60) == 1
     assert cause in (tmp_path / "log").read_text()
+
+
+def test_the_timeout_replaces_the_default_of_an_inbox(
+    server: Server, client: Client, tmp_path: Path, name: str, rail_database_url: str
+) -> None:
+    server.apply(f"saga: {name}\ndeadline: 1h\nsteps: [{{ name: a, queue: {name}.step }}]")
+    queue, saga = client.queue(name), client.saga(name)
+    saga.start("1", {})
+    with running(server, tmp_path, *COMMAND[:2], "program:with_inboxes", "--timeout", "300", QUEUE=name, URL=rail_database_url):
+        assert min(queue.result(queue.send(1).id).output(), saga.wait("1").output("a")) > 60

@@ -77,9 +77,11 @@ def test_a_child_has_none_of_its_parents_gatherings(server: Server, name: str) -
     # Four sends wait for room, and a fifth gathers without a time limit. The child's send is a duplicate, which needs no room.
     program = """
 import os, signal, sys, threading, time
-from ticketrail_client import Client, _sharing
+from ticketrail_client import Client, _core, _sharing
 
 _sharing._LONGEST_WAIT = 3_600
+# So the sends to the full queue stay in flight.
+_core.Attempts.after = lambda *_: 3_600
 client = Client(timeout=300)
 queue = client.queue(sys.argv[1])
 queue.send(0, dedup_id="first")

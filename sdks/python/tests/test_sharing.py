@@ -15,6 +15,7 @@ import pytest
 
 from support import until
 from ticketrail_client import AsyncClient, RefusedError, UnavailableError, UnknownOutcomeError, _core, _io, _pb, _sharing
+from ticketrail_client._errors import too_large
 from ticketrail_client._routes import Routes
 
 PATIENCE = 30
@@ -134,7 +135,7 @@ def test_a_shared_call_has_the_latest_deadline_and_no_callers_context(stage: Sta
     sends = context.run(stage.gather, "a", "b")
     deadlines = [each.attempts.deadline for each in stage.gathered()]
     shared = stage.release()
-    assert (shared.bodies, shared.deadline, shared.headers) == (["a", "b"], max(deadlines), {})
+    assert (shared.bodies, shared.deadline, shared.headers) == (["a", "b"], max(deadlines), {"ticketrail-shared": "2"})
     assert (stage.held[0].caller, shared.caller) == ("somebody", "nobody")
     shared.accept()
     assert ids(sends) == ["a", "b"]
@@ -218,7 +219,9 @@ def test_an_item_with_little_time_goes_at_once(stage: Stage, dead_address: str) 
     stage.finish()
 
 
-@pytest.mark.parametrize("error", [RefusedError("", reason="INVALID"), UnavailableError("", reason="UPGRADING")])
+@pytest.mark.parametrize(
+    "error", [RefusedError("", reason="INVALID"), UnavailableError("", reason="UPGRADING"), too_large(1, "")]
+)
 def test_the_items_of_a_call_that_is_refused_for_good_go_alone(stage: Stage, error: Exception) -> None:
     sends = stage.gather("a", "b")
     deadlines = [each.attempts.deadline for each in stage.gathered()]
@@ -278,7 +281,7 @@ def test_an_item_with_less_time_than_its_call_fails_at_its_own_deadline(stage: S
     stage.finish()
 
 
-@pytest.mark.parametrize("error", [RefusedError("", reason="QUEUE_CLOSED"), RefusedError(""), ValueError()])
+@pytest.mark.parametrize("error", [RefusedError("", reason="QUEUE_CLOSED"), RefusedError(""), too_large(1, ""), ValueError()])
 def test_doubt_and_then_a_refusal_is_unknown(stage: Stage, error: Exception) -> None:
     sends = stage.gather("a", "b")
     stage.release().answer.set_exception(UnknownOutcomeError(""))
@@ -342,4 +345,31 @@ def test_items_outlast_a_close_as_other_calls_do(stage: Stage) -> None:
     stage.begin(stage.client.close()).result(PATIENCE)
     stage.release().accept()
     assert ids(sends) == ["a", "b"]
+    stage.finish()
+
+
+def test_an_invalid_repeat_ends_the_doubt(stage: Stage) -> None:
+    sends = stage.gather("a", "b")
+    stage.release().answer.set_exception(UnknownOutcomeError(""))
+    stage.next().answer.set_exception(RefusedError("", reason="INVALID"))
+    for _ in sends:
+        stage.next().accept()
+    assert ids(sends) == ["a", "b"]
+    stage.finish()
+
+
+def test_an_item_that_would_pass_the_size_begins_the_next_call(stage: Stage) -> None:
+    stage.hold_four()
+    for _ in range(9):
+        stage.send("x" * 30_000)
+    assert len(stage.next().bodies) == 8
+    until(lambda: len(stage.gathered()) == 1)
+
+
+def test_a_send_that_waits_for_room_is_not_in_flight(stage: Stage) -> None:
+    sends = stage.gather("a")
+    stage.held.pop().answer.set_result(reply(FULL))
+    for attempt in [stage.next(), stage.next()]:
+        attempt.accept()
+    assert ids(sends) == ["a"]
     stage.finish()

@@ -1,6 +1,7 @@
 """The table of transactions: each attribute is honoured or refused. `frameworks` runs it for Django and SQLAlchemy too."""
 
 import contextlib
+import threading
 from collections.abc import Iterator
 from typing import Any
 
@@ -8,8 +9,9 @@ import psycopg
 import pytest
 
 from support import column
-from ticketrail_client import Client, DependencyUnavailableError, RetryError, _causes, _inbox, _io, schema
+from ticketrail_client import Client, DependencyUnavailableError, RetryError, _causes, _inbox, _io, _pb, schema
 from ticketrail_client._sql_transaction import resolved
+from ticketrail_client._task import Job
 from ticketrail_client.postgres import PostgresInbox, install
 from ticketrail_client.testing import Server
 from transactions import Psycopg, first_attempt
@@ -170,7 +172,9 @@ def test_a_handlers_search_path_ends_with_it(server: Server, name: str, stack: P
     async def handle() -> Any:
         async with inbox._begin(60, False, for_handler=True) as db:
             await db.change("key", _inbox.end_undo)
-            await db.guarded(lambda: resolved(work(None, db.db)))
+            job = Job(_pb.Delivery())
+            job.thread = threading.get_ident()
+            await db.guarded(job, lambda: resolved(work(None, db.db)))
 
     with psycopg.connect(stack.url) as other:
         other.execute(f"CREATE SCHEMA tenant; SET LOCAL search_path = tenant; {schema.INBOX}")
@@ -208,3 +212,8 @@ def test_an_install_logs_that_it_has_left_a_busy_table(rail_database_url: str, c
         install(impatient)
         inbox.create_table()
     assert caplog.text.count("ticketrail_inbox is pruned without an index") == 2
+
+
+def test_a_timeout_cancels_the_statement(server: Server, name: str, stack: Psycopg) -> None:
+    error = first_attempt(server, name, stack.inbox(), "step", lambda _, db: stack.run(db, "SELECT pg_sleep(60)"), timeout=3)
+    assert error and "due to user request" in str(_causes.with_sqlstate(error, "57014"))

@@ -61,7 +61,9 @@ class _FirstAttempt(Hook):
             self.ended.put(None)
 
 
-def first_attempt(server: Server, name: str, inbox: Inbox, place: str, work: Callable[[Any, Any], object]) -> Exception | None:
+def first_attempt(
+    server: Server, name: str, inbox: Inbox, place: str, work: Callable[[Any, Any], object], **options: Any
+) -> Exception | None:
     """Runs `work(body, db)` in the inbox's transaction, as a `marker`, a `step` or an `undo`. Returns the attempt's error."""
 
     def handle(body: dict, given: object, db: Any) -> None:
@@ -70,13 +72,13 @@ def first_attempt(server: Server, name: str, inbox: Inbox, place: str, work: Cal
     hook = _FirstAttempt(f"{name}.{place}")
     with server.client(hooks=[hook]) as client:
         if place == "marker":
-            worker = client.queue(hook.watched).worker(handle, inbox=inbox)
+            worker = client.queue(hook.watched).worker(handle, inbox=inbox, **options)
             client.queue(hook.watched).send({})
         else:
             undo = f", undo: {name}.undo" if place == "undo" else ""
             steps = f"[{{ name: a, queue: {name}.step{undo} }}, {{ name: b, signal: true }}]"
             server.apply(f"saga: {name}\ndeadline: 1h\nsteps: {steps}")
-            worker = client.participant(inbox)
+            worker = client.participant(inbox, **options)
             if place == "undo":
                 worker.step(f"{name}.step")(lambda _: client.saga(name).cancel("1") and None)
             getattr(worker, place)(hook.watched, transaction=True)(handle)

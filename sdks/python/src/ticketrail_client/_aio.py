@@ -106,7 +106,7 @@ class AsyncQueue:
         With an `inbox` in PostgreSQL, it is `handler(body, task, db)`, and runs in one transaction with the marker that its
         message is done. A message that comes again is then acked with its first result. The timeout is 60 s by default.
         """
-        return AsyncWorker(self._core, *plain(self._core, self.name, handler, inbox, options, allow_async=True))
+        return AsyncWorker(self._core, options, plain(self._core, self.name, handler, inbox, allow_async=True))
 
     async def counts(self) -> QueueCounts:
         """How many messages it has now."""

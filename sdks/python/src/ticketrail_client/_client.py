@@ -105,7 +105,7 @@ class Queue:
         With an `inbox` in PostgreSQL, it is `handler(body, task, db)`, and runs in one transaction with the marker that its
         message is done. A message that comes again is then acked with its first result. The timeout is 60 s by default.
         """
-        return Worker(self._core, *plain(self._core, self.name, handler, inbox, options, allow_async=False))
+        return Worker(self._core, options, plain(self._core, self.name, handler, inbox, allow_async=False))
 
     def counts(self) -> QueueCounts:
         """How many messages it has now."""

@@ -105,14 +105,16 @@ async def _first_result(store: Store, call: Call, result: Result) -> Result:
 
 
 async def limited(call: Call, until: float, handler: Callable[[], Awaitable[T]]) -> T:
-    """At `until`, the worker retries the message and tells the handler to stop. If it succeeds later, that is still recorded."""
+    """At `until`, the attempt fails, and the handler is told to stop. If it succeeds later, that is still recorded."""
     if monotonic() >= until:
         raise RetryError("TIMEOUT", "expected the handler to begin within the participant's timeout, but it did not")
     call._job.set_deadline(until)
     try:
         return await handler()
     finally:
-        call._job.set_deadline(None)
+        # A job that is overdue stays so until all of it has ended.
+        if call._job.timed_out is None:
+            call._job.set_deadline(None)
 
 
 def encode(result: Result, *, in_saga: bool = True, limit: int = _RESULT_BYTES) -> bytes:

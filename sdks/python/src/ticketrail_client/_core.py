@@ -7,12 +7,12 @@ import logging
 import os
 import random
 import weakref
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from time import monotonic
 from typing import TYPE_CHECKING, Any
 
 from . import _io, _pb, _time, _trace
-from ._errors import RefusedError, TicketrailError, UnavailableError, UnknownOutcomeError
+from ._errors import RefusedError, TicketrailError, UnavailableError, UnknownOutcomeError, is_too_large
 from ._hooks import Hook, Hooks
 from ._isolation import DjangoUpkeep
 from ._routes import Routes
@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 log = logging.getLogger("ticketrail_client")
 
 _REQUEST_BYTES = 16 << 20
+# Of the items that the SDK merges into one request. A proxy may allow only 1 MiB.
+MERGED_BYTES = 256 << 10
 # The format of saga starts with headers or a priority.
 _ORDERS_FORMAT = 10
 # A proxy may allow only 100 calls at a time on a connection, and makes the others wait. So long polls fill only a part of the
@@ -63,6 +65,8 @@ class Attempts:
         self.started = monotonic()
         self.deadline = self.started + timeout + wait
         self.failed = 0
+        # Called before each wait for room in a queue or a topic.
+        self.on_full: Callable[[], object] | None = None
         self._told: TicketrailError | None = None
 
     def is_too_late(self, pause: float = 0) -> bool:
@@ -73,7 +77,9 @@ class Attempts:
         """Counts a failed attempt. Returns the pause before the next one, or raises the call's error."""
         self.failed += 1
         if is_final(error, in_doubt):
-            raise (unknown(error) if in_doubt and error.reason in _BLIND else error)
+            raise (unknown(error) if in_doubt and (error.reason in _BLIND or is_too_large(error)) else error)
+        if self.on_full and error.reason in ("QUEUE_FULL", "TOPIC_FULL"):
+            self.on_full()
         pause = backoff(self.failed)
         if isinstance(error, RefusedError):
             pause += error.retry_after or 0
@@ -124,6 +130,7 @@ class Core:
         # By I/O loop, and so by process. The first routes are the main ones.
         self._lanes: dict[_io.Loop, list[Routes]] = {}
         self.gatherings: dict[tuple[_io.Loop, Kind, str], Gathering] = {}
+        self.on_close: set[Callable[[], Awaitable[None]]] = set()
 
     def _route(self, *, for_poll: bool = False) -> Routes:
         loop = _io.loop()
@@ -140,6 +147,8 @@ class Core:
         return lanes[-1]
 
     async def close(self) -> None:
+        for closing in list(self.on_close):
+            await closing()
         for routes in self._lanes.get(_io.loop(), []):
             routes.close()
 
@@ -149,7 +158,7 @@ class Core:
         try:
             return await routes.attempt(request, wait, deadline, headers)
         except RefusedError as error:
-            if not error.reason and _is_of_worker(request):
+            if (not error.reason and _is_of_worker(request)) or (is_too_large(error) and isinstance(request, _pb.ReceiveRequest)):
                 # The server gives a reason, so this is a proxy's answer. A worker must outlast it.
                 raise UnknownOutcomeError(str(error)) from None
             raise
@@ -176,9 +185,12 @@ class Core:
         refusal: Callable[[Any], RefusedError | None] | None = None,
         wait: float = 0,
         attempts: Attempts | None = None,
-        on_failure: Callable[[], object] | None = None,
+        on_failure: Callable[[TicketrailError], object] | None = None,
     ) -> tuple[Any, float]:
-        """Returns the reply, and when the attempt that got it was sent. A request that has an id keeps it."""
+        """Returns the reply, and when the attempt that got it was sent. A request that has an id keeps it.
+
+        `on_failure` hears of each failed attempt, and may end the call by raising.
+        """
         changes = hasattr(request, "request_id")
         if changes and not request.request_id.token:
             request.request_id.token = os.urandom(16)
@@ -200,7 +212,7 @@ class Core:
             except TicketrailError as ended:
                 error = ended
             if on_failure:
-                on_failure()
+                on_failure(error)
             if changes and isinstance(error, UnknownOutcomeError):
                 in_doubt = request.request_id.repeat = True
             pause = attempts.after(error, in_doubt)

@@ -38,6 +38,15 @@ class UnknownOutcomeError(TicketrailError):
     """The call may have taken effect, or may still do so. Send it again with the same dedup id or saga id."""
 
 
+def too_large(size: int, answer: str) -> RefusedError:
+    text = f"a request of {size} bytes is too large for the server, or for a proxy in front of it: {answer}"
+    return RefusedError(text, reason="INVALID", metadata={"refused_bytes": str(size)})
+
+
+def is_too_large(error: TicketrailError) -> bool:
+    return "refused_bytes" in error.metadata
+
+
 def item_error(error: _pb.ItemError) -> RefusedError:
     after = _time.from_wire(error.retry_after) if error.HasField("retry_after") else None
     return RefusedError(error.message, reason=error.reason, metadata=error.metadata, retry_after=after)
@@ -79,7 +88,8 @@ class NoEffectError(PermanentError):
 class DependencyUnavailableError(TaskError):
     """A dependency is down. The message is held, for at least `delay` if given, and no failure is counted.
 
-    `dependency` names the one that is down, if the queue has several.
+    `dependency` names the one that is down, if the queue has several. In a queue with keys, the message's whole key is held:
+    for `delay`, or else for a few seconds.
     """
 
     def __init__(self, text: str = "", *, code: str = "", dependency: str = "", delay: float | timedelta | None = None) -> None:

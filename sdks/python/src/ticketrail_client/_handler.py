@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
+import contextlib
 import dataclasses
 import functools
 import inspect
 import logging
-import sys
 import types
 import typing
 from collections import deque
@@ -19,7 +19,8 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
 from dataclasses import dataclass
 from typing import Any
 
-from . import _bodies, _causes, _io, _isolation, _pb, _stack_trace, _time
+from . import _bodies, _causes, _isolation, _pb, _stack_trace, _time
+from ._cancel import cancelling_task
 from ._changes import Commit, cut
 from ._core import log
 from ._errors import DependencyUnavailableError, NoEffectError, PermanentError, RetryError, TaskError
@@ -31,7 +32,6 @@ _SDK_FAILURE_CODES = ("DECODE", "OUTPUT", "COMMIT", "ROLLED_BACK", "NO_SAGA", "N
 # The delay of a step that must not be retried without an operator. It outlasts the saga's deadline.
 _UNTIL_AN_OPERATOR = 365 * 24 * 3_600
 _OWN_MODULES = ("ticketrail_client._task", "ticketrail_client._changes")
-CANCELLED = "CancelledError"
 # An output, and the changes that go with it.
 Result = tuple[bytes, _pb.CommitRequest | None]
 Verdict = tuple[_pb.Settlement, _pb.CommitRequest | None]
@@ -43,6 +43,8 @@ class Route:
 
     work: Callable[[Job], Awaitable[Result]]
     is_async: bool
+    # Whether the handler holds a connection of the inbox.
+    in_transaction: bool = False
 
 
 def _is_pending(value: object) -> bool:
@@ -82,15 +84,26 @@ def _require_data(output: object) -> None:
         unchecked.extend(_parts(value))
 
 
-async def _resolve(value: Any) -> Any:
+async def _result_of(job: Job, future: concurrent.futures.Future[Any]) -> Any:
+    try:
+        return await asyncio.wrap_future(future)
+    except asyncio.CancelledError:
+        # Work that has begun in an executor cannot be cancelled.
+        if job.is_counted and not future.cancel():
+            return await asyncio.wrap_future(future)
+        raise
+
+
+async def _resolve(job: Job, value: Any) -> Any:
     while _is_pending(value):
-        value = await (asyncio.wrap_future(value) if isinstance(value, concurrent.futures.Future) else value)
+        value = await (_result_of(job, value) if isinstance(value, concurrent.futures.Future) else value)
     return value
 
 
-async def _resolve_for_thread(value: Any) -> Any:
-    await _isolation.close_django_connections_of_loop()
-    return await _resolve(value)
+async def _resolve_for_thread(job: Job, value: Any) -> Any:
+    async with _isolation.orm_scope(job):
+        with contextlib.nullcontext() if job.caller_loop is None else cancelling_task(job):
+            return await _resolve(job, value)
 
 
 def after_work(code: str, text: str, *, in_saga: bool) -> TaskError:
@@ -178,38 +191,14 @@ class Function:
                 returned.close()
             raise TypeError(f"expected {self.name} to work in its transaction, but it returned a {type(returned).__name__}")
         if asyncio._get_running_loop() is not None:
-            return await _resolve(returned)
+            return await _resolve(job, returned)
         if job.caller_loop is None:
-            return asyncio.run(_resolve_for_thread(returned))
-        future = asyncio.run_coroutine_threadsafe(_resolve_for_thread(returned), job.caller_loop)
-        job.cancel = future.cancel
-        try:
-            return future.result()
-        finally:
-            job.cancel = None
+            return asyncio.run(_resolve_for_thread(job, returned))
+        return asyncio.run_coroutine_threadsafe(_resolve_for_thread(job, returned), job.caller_loop).result()
 
     async def _call_async(self, job: Job, arguments: tuple[object, ...]) -> Any:
-        task = asyncio.current_task()
-        assert task is not None
-        cancelled = False
-
-        def cancel() -> None:
-            nonlocal cancelled
-            # Only the handler is cancelled, never what records its end.
-            if job.cancel is post:
-                cancelled = task.cancel()
-
-        post = job.cancel = functools.partial(_io.post, task.get_loop(), cancel)
-        try:
-            if job.stop_requested:
-                post()
-            return await _resolve(self._function(*arguments[: self._count]))
-        except asyncio.CancelledError:
-            raise RetryError(CANCELLED, "the handler was cancelled") from None
-        finally:
-            job.cancel = None
-            if cancelled and sys.version_info >= (3, 11):
-                task.uncancel()
+        with cancelling_task(job):
+            return await _resolve(job, self._function(*arguments[: self._count]))
 
 
 class Handler(Function):

@@ -7,18 +7,20 @@ import collections
 import logging
 import math
 from collections.abc import Callable, Coroutine
+from functools import partial
 from time import monotonic
-from typing import Any
+from typing import Any, TypeVar
 
 from . import _io, _pb, _time
-from ._core import Core, backoff, log, waiting_helps
-from ._errors import RefusedError, RetryError, TicketrailError, item_error
+from ._core import MERGED_BYTES, Core, backoff, log, waiting_helps
+from ._errors import RefusedError, RetryError, TicketrailError, is_too_large, item_error
 from ._handler import after_work, failure, log_failure
 from ._routes import ATTEMPT
 from ._task import Job
 
+T = TypeVar("T")
+
 _BATCH = 1_000
-_BATCH_BYTES = 1 << 20
 # A second sender keeps acks flowing while the answer to one batch is missing.
 _SENDERS = 2
 _TIMEOUT = 30
@@ -27,6 +29,11 @@ _SHORTEST_THIRD = 0.1
 _LAST_MINUTE = 60
 # How long a new progress waits for its extension. Later ones replace it meanwhile.
 _PROGRESS_DELAY = 0.9
+# A settlement that has failed for this long is logged, and then no other for a while.
+_WARN_AFTER = 1
+_WARN_EVERY = 30
+# These may pass, but one item can bring them on its whole request.
+_CAUSED_BY_ONE = ("DISK_LOW", "UPGRADING")
 _ENDS = {"ack": "acked", "retry": "retried", "reject": "rejected", "release": "released", "unavailable": "released"}
 
 Spawn = Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
@@ -40,6 +47,27 @@ def _is_final(error: TicketrailError) -> bool:
     return isinstance(error, RefusedError) or error.reason == "UPGRADING"
 
 
+def _may_be_caused_by_one(error: TicketrailError) -> bool:
+    return error.reason in _CAUSED_BY_ONE or (isinstance(error, RefusedError) and not waiting_helps(error))
+
+
+def _raise_if_caused_by_one(error: TicketrailError) -> None:
+    if error.reason in _CAUSED_BY_ONE:
+        raise error
+
+
+def _take_batch(items: collections.deque[T], size_of: Callable[[T], int]) -> list[T]:
+    batch = [items.popleft()]
+    size = size_of(batch[0])
+    while items and len(batch) < _BATCH and (size := size + size_of(items[0])) <= MERGED_BYTES:
+        batch.append(items.popleft())
+    return batch
+
+
+def _halves(items: list[T]) -> tuple[list[T], list[T]]:
+    return items[: len(items) // 2], items[len(items) // 2 :]
+
+
 class Leases:
     def __init__(self, core: Core, lease: float | None, spawn: Spawn, on_settled: Callable[[Job], None]) -> None:
         self._core = core
@@ -48,6 +76,7 @@ class Leases:
         self._on_settled = on_settled
         self._outbox: collections.deque[Job] = collections.deque()
         self._senders = 0
+        self._warned_at = -math.inf
         self._commits: dict[Job, asyncio.Task[None]] = {}
         self.held: set[Job] = set()
         self.unanswered = 0
@@ -64,7 +93,7 @@ class Leases:
         job.extend_at = ends - 2 * job.lease_third
 
     def keep(self, now: float) -> None:
-        due = []
+        due: collections.deque[tuple[Job, _pb.Extension]] = collections.deque()
         for job in self.held:
             if now >= job.lease_ends:
                 # The cluster's clock stands still while it has no leader, so the lease may still be good, and is still extended.
@@ -74,29 +103,36 @@ class Leases:
             if now >= job.extend_at:
                 # If no answer has come by then, another extension goes out beside this one.
                 job.extend_at = now + min(max(job.lease_third / 2, 0.25), ATTEMPT)
-                due.append(job)
-        for first in range(0, len(due), _BATCH):
-            self._spawn(self._extend(due[first : first + _BATCH]))
+                due.append((job, self._extension(job, b"" if job.progress == job.sent_progress else job.progress)))
+        while due:
+            self._spawn(self._extend(_take_batch(due, lambda each: each[1].ByteSize())))
 
-    async def _extend(self, jobs: list[Job]) -> None:
+    def _extension(self, job: Job, progress: bytes) -> _pb.Extension:
         lease = None if self._lease is None else _time.to_wire(self._lease)
-        news = [b"" if job.progress == job.sent_progress else job.progress for job in jobs]
-        request = _pb.ExtendRequest(
-            extensions=[
-                _pb.Extension(lease_token=job.token, lease=lease, progress=new) for job, new in zip(jobs, news, strict=True)
-            ]
-        )
-        began = monotonic()
+        return _pb.Extension(lease_token=job.token, lease=lease, progress=progress)
+
+    def _extend_without_progress(self, job: Job, refused: _pb.Extension) -> None:
+        if refused.progress:
+            job.sent_progress = refused.progress
+            self._spawn(self._extend([(job, self._extension(job, b""))]))
+
+    async def _extend(self, batch: list[tuple[Job, _pb.Extension]]) -> None:
+        request, began = _pb.ExtendRequest(extensions=[extension for _, extension in batch]), monotonic()
         try:
-            reply, sent = await self._core.exchange(request, ATTEMPT)
+            reply, sent = await self._core.exchange(request, ATTEMPT, on_failure=_raise_if_caused_by_one)
         except TicketrailError as error:
             log.debug("leases are not extended yet: %s", error)
+            if _may_be_caused_by_one(error) and error.reason != "UNAUTHENTICATED":
+                if len(batch) == 1:
+                    self._extend_without_progress(*batch[0])
+                else:
+                    await asyncio.gather(*map(self._extend, _halves(batch)))
             return
-        for job, progress, result in zip(jobs, news, reply.results, strict=True):
+        for (job, extension), result in zip(batch, reply.results, strict=True):
             if job.extend_at == math.inf:
                 continue
             if result.HasField("extended"):
-                job.sent_progress = progress or job.sent_progress
+                job.sent_progress = extension.progress or job.sent_progress
                 left = _time.from_wire(result.extended.lease_remaining)
                 ends = (began if reply.position.replayed else sent) + left
                 if ends > job.lease_ends:
@@ -106,6 +142,8 @@ class Leases:
                 job.request_stop()
             elif result.error.reason in ("SAGA_CANCELLING", "STEP_OVERDUE"):
                 job.extend_at, job.lease_ends = math.inf, min(job.lease_ends, sent + _LAST_MINUTE)
+            elif _may_be_caused_by_one(item_error(result.error)):
+                self._extend_without_progress(job, extension)
 
     def settle(self, job: Job, settlement: _pb.Settlement, commit: _pb.CommitRequest | None = None) -> None:
         """Only a job's first settlement counts."""
@@ -123,7 +161,7 @@ class Leases:
             self._commits[job] = self._spawn(self._commit(job, commit))
         elif settlement.reject.no_effect or settlement.unavailable.HasField("delay"):
             # An older cluster refuses the whole request for these.
-            self._spawn(self._send([job]))
+            self._spawn(self._send([job], monotonic()))
         else:
             self._outbox.append(job)
             if self._senders < _SENDERS:
@@ -133,62 +171,87 @@ class Leases:
     async def _empty_outbox(self) -> None:
         try:
             while self._outbox:
-                batch: list[Job] = []
-                size = 0
-                while self._outbox and len(batch) < _BATCH and size < _BATCH_BYTES:
-                    batch.append(self._outbox.popleft())
-                    size += _settlement(batch[-1]).ByteSize()
-                await self._send(batch)
+                await self._send(_take_batch(self._outbox, lambda job: _settlement(job).ByteSize()), monotonic())
         finally:
             self._senders -= 1
 
-    async def _send(self, jobs: list[Job]) -> None:
-        """Goes on until the server has judged each settlement, since only it knows whether a lease still lasts."""
-        failed = 0
-        while jobs:
-            if failed:
-                await asyncio.sleep(backoff(failed))
-            failed += 1
+    async def _send(self, jobs: list[Job], since: float, refusals: int = 0) -> None:
+        """What is refused goes again in a task of its own, so that it holds up no later settlement."""
+        if refusals:
+            await asyncio.sleep(backoff(refusals))
+        try:
+            reply = await self._exchange(jobs, since)
+        except TicketrailError as error:
+            if len(jobs) > 1:
+                for half in _halves(jobs):
+                    self._spawn(self._send(half, since))
+            elif self._goes_again(jobs[0], error, since):
+                self._spawn(self._send(jobs, since, refusals + 1))
+            return
+        again = []
+        for job, result in zip(jobs, reply.results, strict=True):
+            outcome = result.WhichOneof("outcome")
+            if outcome != "error":
+                end = _ENDS[str(_settlement(job).WhichOneof("verdict"))]
+                self._end(job, "rejected" if end == "retried" and outcome in ("dead_lettered", "dropped", "expired") else end)
+            elif self._goes_again(job, item_error(result.error), since):
+                again.append(job)
+        if again:
+            self._spawn(self._send(again, since, refusals + 1))
+
+    async def _exchange(self, jobs: list[Job], since: float) -> Any:
+        """Goes on until the server answers, since only it knows whether a lease still lasts, or until one may be to blame."""
+
+        def on_failure(error: TicketrailError) -> None:
+            _raise_if_caused_by_one(error)
+            self._warn(since, error)
+
+        while True:
             try:
-                reply, _ = await self._core.exchange(_pb.SettleRequest(settlements=map(_settlement, jobs)), _TIMEOUT)
+                request = _pb.SettleRequest(settlements=map(_settlement, jobs))
+                return (await self._core.exchange(request, _TIMEOUT, on_failure=on_failure))[0]
             except TicketrailError as error:
-                if not _is_final(error) or waiting_helps(error):
-                    continue
-                if len(jobs) > 1:
-                    # One settlement may be to blame.
-                    await asyncio.gather(self._send(jobs[: len(jobs) // 2]), self._send(jobs[len(jobs) // 2 :]))
-                elif _simplify(_settlement(jobs[0])):
-                    continue
-                else:
-                    self._end(jobs[0], "lost", error)
-                return
-            again = []
-            for job, result in zip(jobs, reply.results, strict=True):
-                outcome = result.WhichOneof("outcome")
-                if outcome != "error":
-                    end = _ENDS[str(_settlement(job).WhichOneof("verdict"))]
-                    self._end(job, "rejected" if end == "retried" and outcome in ("dead_lettered", "dropped", "expired") else end)
-                elif waiting_helps(refused := item_error(result.error)) or _simplify(_settlement(job)):
-                    again.append(job)
-                else:
-                    self._end(job, "lost", refused)
-            jobs = again
+                if _may_be_caused_by_one(error):
+                    raise
+            await asyncio.sleep(backoff(5))
+
+    def _goes_again(self, job: Job, refusal: TicketrailError, since: float) -> bool:
+        """Whether a refused settlement is worth another try. If not, this ends or replaces it."""
+        if not waiting_helps(refusal) and _simplify(_settlement(job)):
+            return True
+        if waiting_helps(refusal) or (refusal.reason == "UPGRADING" and refusal.retry_after is not None):
+            self._warn(since, refusal)
+            return True
+        if is_too_large(refusal) and _settlement(job).ack.output:
+            self._fail_after_work(job, "OUTPUT", refusal)
+        else:
+            self._end(job, "lost", refusal)
+        return False
+
+    def _fail_after_work(self, job: Job, code: str, error: TicketrailError) -> None:
+        failed = after_work(code, str(error), in_saga=job.delivery.HasField("saga"))
+        log_failure(job, logging.WARNING, failed)
+        self._send_later(job, failure(failed))
+
+    def _warn(self, since: float, error: TicketrailError) -> None:
+        if (now := monotonic()) >= max(since + _WARN_AFTER, self._warned_at + _WARN_EVERY):
+            self._warned_at = now
+            log.warning("the worker cannot settle messages, and keeps trying: %s", error)
 
     async def _commit(self, job: Job, commit: _pb.CommitRequest) -> None:
+        warn = partial(self._warn, monotonic())
         while True:
             try:
                 await self._core.check_commit(commit)
                 # It cannot take effect twice, even under a new request id: its ack ends the lease.
                 commit.ClearField("request_id")
-                await self._core.exchange(commit, _TIMEOUT)
+                await self._core.exchange(commit, _TIMEOUT, on_failure=warn)
             except TicketrailError as error:
                 if error.reason == "LEASE_LOST":
                     self._end(job, "lost", error)
                 elif error.reason == "INVALID":
                     # It can never succeed. That includes a commit that is too large for a request.
-                    failed = after_work("COMMIT", str(error), in_saga=job.delivery.HasField("saga"))
-                    log_failure(job, logging.WARNING, failed)
-                    self._send_later(job, failure(failed))
+                    self._fail_after_work(job, "COMMIT", error)
                 elif _is_final(error):
                     log.warning("the commit of message %s was refused: %s", job.delivery.message.id, error)
                     self._send_later(job, failure(RetryError(error.reason or "COMMIT", str(error))))

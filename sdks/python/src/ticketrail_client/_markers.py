@@ -10,9 +10,6 @@ from ._sql_inbox import SqlInbox
 from ._sql_transaction import Transaction
 from ._task import Job, Task
 
-# The timeout of a handler, unless its worker has one. It bounds how long a transaction stays open.
-TIMEOUT = 60
-
 
 def _keys(job: Job) -> list[str]:
     """No namespace is empty, so they are no step's keys. Another cluster gives out the same ids, but at other times.
@@ -25,10 +22,10 @@ def _keys(job: Job) -> list[str]:
     return [f"|{message.namespace}|{message.queue}|{name}" for name in names if name]
 
 
-async def once(inbox: SqlInbox, timeout: float, handler: Handler, job: Job) -> Result:
+async def once(inbox: SqlInbox, handler: Handler, job: Job) -> Result:
     # What earlier attempts did was rolled back.
     job.delivery.ClearField("progress")
-    return await inbox._transact(timeout, handler.is_async, partial(_unless_done, handler, job))
+    return await inbox._transact(job.timeout, handler.is_async, partial(_unless_done, handler, job))
 
 
 async def _unless_done(handler: Handler, job: Job, db: Transaction) -> Result:
@@ -41,7 +38,7 @@ async def _unless_done(handler: Handler, job: Job, db: Transaction) -> Result:
             break
         begun.append(key)
     else:
-        result = await db.guarded(partial(handler.handle, job, Task(job), db.db))
+        result = await db.guarded(job, partial(handler.handle, job, Task(job), db.db))
         stored = _contract.encode(result, in_saga=job.delivery.HasField("saga"))
     for key in begun:
         await db.change(key, partial(_inbox.succeed, stored))

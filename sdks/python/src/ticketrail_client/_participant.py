@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from functools import partial
 from typing import TypeVar
 
@@ -12,7 +13,7 @@ from ._core import Core
 from ._errors import PermanentError
 from ._handler import Function, Handler, Result, Route
 from ._inbox import Inbox
-from ._run import Plan
+from ._run import INBOX_TIMEOUT, Plan
 from ._settings import WorkerOptions
 from ._sql_inbox import SqlInbox
 from ._sql_transaction import Transaction
@@ -40,7 +41,6 @@ class BaseParticipant(BaseWorker):
         if not isinstance(inbox, Inbox):
             raise TypeError(f"expected an inbox, such as a MemoryInbox or a PostgresInbox, but got {inbox!r}")
         self._inbox = inbox
-        self._timeout = self._settings.timeout = self._settings.timeout or 60
         self._routes: dict[tuple[str, bool], Route] = {}
 
     def step(self, queue: str, *, transaction: bool = False) -> Callable[[F], F]:
@@ -80,7 +80,7 @@ class BaseParticipant(BaseWorker):
             raise RuntimeError(f"expected all handlers before the participant runs, but {handler.name} came later")
         if (queue, undo) in self._routes:
             raise ValueError(f"expected one {'undo' if undo else 'step'} handler for {queue}, but {handler.name} is the second")
-        self._routes[queue, undo] = Route(work, handler.is_async)
+        self._routes[queue, undo] = Route(work, handler.is_async, transaction)
         return function
 
     def _make_plan(self) -> Plan:
@@ -93,18 +93,22 @@ class BaseParticipant(BaseWorker):
             place = (job.delivery.message.queue, job.delivery.saga.undo)
             return self._routes.get(place, misplaced) if job.delivery.HasField("saga") else misplaced
 
+        with_steps = {queue for queue, undo in self._routes if not undo}
+        plan = Plan(queues, route, is_participant=True, with_steps=with_steps, default_timeout=INBOX_TIMEOUT)
+        if not isinstance(inbox := self._inbox, SqlInbox):
+            return plan
         is_async = all(each.is_async for each in self._routes.values())
-        prune = partial(self._inbox._prune_sagas, is_async) if isinstance(self._inbox, SqlInbox) else None
-        return Plan(queues, route, is_participant=True, prune=prune, prunes_async=is_async)
+        pools = {each.is_async: inbox._pool_limit(each.is_async) for each in self._routes.values() if each.in_transaction}
+        return replace(plan, pools=pools, prune=partial(inbox._prune_sagas, is_async), prunes_async=is_async)
 
     async def _plain(self, handler: Handler, ask: Function | None, job: Job) -> Result:
         call = Call(job)
         store = partial(self._inbox._change, is_async=handler.is_async)
         handle = partial(handler.handle, job, call)
         if not call.undo:
-            return await _contract.step(store, self._timeout, call, handle)
-        ended = await _contract.begin_undo(store, self._timeout, call, ask)
-        return ended or await _contract.undo(store, self._timeout, call, handle)
+            return await _contract.step(store, job.timeout, call, handle)
+        ended = await _contract.begin_undo(store, job.timeout, call, ask)
+        return ended or await _contract.undo(store, job.timeout, call, handle)
 
     async def _in_transaction(self, inbox: SqlInbox, handler: Handler, ask: Function | None, job: Job) -> Result:
         # What earlier attempts did was rolled back.
@@ -112,20 +116,20 @@ class BaseParticipant(BaseWorker):
         begun = Call(job)
         # That calls are refused must last, even if the undo's handler fails. So it is a transaction of its own.
         apart = partial(inbox._change, is_async=handler.is_async)
-        if begun.undo and (ended := await _contract.begin_undo(apart, self._timeout, begun, ask)):
+        if begun.undo and (ended := await _contract.begin_undo(apart, job.timeout, begun, ask)):
             return ended
 
         async def work(db: Transaction) -> Result:
             call = copy.copy(begun)
-            handle = partial(db.guarded, partial(handler.handle, job, call, db.db))
+            handle = partial(db.guarded, job, partial(handler.handle, job, call, db.db))
             if not call.undo:
-                return await _contract.step(db.change, self._timeout, call, handle)
+                return await _contract.step(db.change, job.timeout, call, handle)
             # Two workers may have come this far.
             if (await db.change(call.forward_key, _inbox.lock)).state != "undoing":
                 return await _contract.end_undo(db.change, call, _contract.NOTHING)
-            return await _contract.undo(db.change, self._timeout, call, handle)
+            return await _contract.undo(db.change, job.timeout, call, handle)
 
-        return await inbox._transact(self._timeout, handler.is_async, work)
+        return await inbox._transact(job.timeout, handler.is_async, work)
 
 
 class Participant(BaseParticipant, Worker):

@@ -48,7 +48,7 @@ class Started:
     already_started: bool
     """Whether it had started before."""
     phase: Phase
-    """`compensated` if it was cancelled before it could start."""
+    """`compensated` if it was cancelled before it could start, or has failed at once."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -164,4 +164,4 @@ class Worked:
     released: int = 0
     """Given back or held, with no failure counted."""
     lost: int = 0
-    """Settled in vain: the lease had ended, or no answer came."""
+    """Settled in vain: the lease had ended, or no answer came. Also those whose handlers still run and keep their leases."""

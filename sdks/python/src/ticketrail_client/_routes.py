@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import re
 import ssl
 from collections.abc import Mapping
 from time import monotonic
@@ -27,7 +28,7 @@ from grpclib.protocol import H2Protocol
 
 from . import _pb, _time
 from ._credentials import Renewable
-from ._errors import RefusedError, TicketrailError, UnavailableError, UnknownOutcomeError
+from ._errors import RefusedError, TicketrailError, UnavailableError, UnknownOutcomeError, too_large
 from ._settings import Address, ClientSettings, format_address, parse_address
 
 log = logging.getLogger("ticketrail_client")
@@ -58,6 +59,9 @@ _REFUSING = {
     Status.UNIMPLEMENTED,
     Status.UNAUTHENTICATED,
 }
+# Only its text tells a refusal for size from others. For an HTTP status, grpclib has no more than that.
+_HTTP_TOO_LARGE = "Received :status = '413'"
+_GRPC_TOO_LARGE = re.compile("too large|larger than max|exceeds maximum size", re.IGNORECASE)
 # Behind one address for all nodes, only a ping shows that a node has lost power. grpclib's defaults would allow one only every
 # five minutes.
 _KEEPALIVE = Configuration(
@@ -129,6 +133,12 @@ def _hint(stream: Stream[Any, Any]) -> _Hint | None:
         with contextlib.suppress(ValueError):
             return _Hint(parse_address(leader), _metadata(stream, _CLUSTER))
     return None
+
+
+def _is_about_size(error: GRPCError) -> bool:
+    if error.status in (Status.RESOURCE_EXHAUSTED, Status.OUT_OF_RANGE):
+        return not error.details and _GRPC_TOO_LARGE.search(error.message or "") is not None
+    return error.message == _HTTP_TOO_LARGE
 
 
 def _classify(error: GRPCError) -> TicketrailError:
@@ -306,7 +316,7 @@ class Routes:
             if reply is None:
                 error = UnknownOutcomeError(f"{node.name}: the reply is empty")
         except GRPCError as status:
-            error = _classify(status)
+            error = too_large(request.ByteSize(), str(status.message)) if _is_about_size(status) else _classify(status)
         except Exception as broken:
             # grpclib lets errors of h2, of ssl and of its own internals through when a connection breaks.
             text = "no answer in time" if isinstance(broken, asyncio.TimeoutError) else str(broken) or type(broken).__name__

@@ -12,36 +12,45 @@ import contextlib
 import contextvars
 import logging
 import os
-import queue
 import threading
-from collections.abc import Callable, Coroutine
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Coroutine, Mapping
+from dataclasses import dataclass, field
+from functools import partial
 from time import monotonic
 from typing import Any, Literal
 
-from . import _io, _isolation, _pb, _stack_trace, _time
+from . import _django_connections, _io, _isolation, _pb, _stack_trace, _time
+from ._budget import Budget, PoolLimit, budget_of
+from ._cancel import CANCELLED
 from ._core import Core, log, waiting_helps
 from ._errors import DependencyUnavailableError, RefusedError, RetryError, TicketrailError
-from ._handler import CANCELLED, Route, Verdict, failure, judge, log_failure
+from ._handler import Route, Verdict, failure, judge, log_failure
 from ._leases import Leases, release
+from ._order import QueueOrder
 from ._results import Worked
 from ._settings import WorkerSettings
 from ._task import Job
+from ._threads import Threads
 
+# The default timeout of a handler with an inbox. It bounds how long a transaction stays open, and how long a call is in doubt.
+INBOX_TIMEOUT = 60
 _RECEIVE_WAIT = 10
 # A receive keeps its request id for this long. The server forgets one after five minutes.
 _RECEIVE_TIMEOUT = 240
 _TICK = 0.05
 # How long a slot rests after a dependency without a breaker was unavailable.
 _REST = 1
-# In a stop: the time for handlers that were told to stop, and for each of the last calls.
+# After so many unavailable results in a row, it is not one key that is down.
+_ALL_DOWN = 20
+# The time for a handler that was told to stop, and in a stop for each of the last calls.
 _GRACE = 1
 _LAST_CALLS = 5
-# How long the caller's loop may take to begin a handler.
+# How long a job may wait for the caller's loop, or for a connection.
 _BEGIN_TIMEOUT = 5
 # A worker ends once all its handlers have been overdue for this many timeouts, and for at least this many seconds.
 _HUNG_AFTER_TIMEOUTS = 5
 _HUNG_AFTER_MIN = 5
+_HUNG = "expected handlers that end at their timeout, but all of them hang"
 _PRUNE_EVERY = 3_600
 # Between two batches, so that handlers get the connection of a small pool.
 _PRUNE_PAUSE = 0.1
@@ -63,6 +72,11 @@ class Plan:
     route: Callable[[Job], Route]
     # A participant sets the deadlines of its handlers itself, and they always end with TIMEOUT.
     is_participant: bool = False
+    # The queues of a participant that have not only undos.
+    with_steps: Collection[str] = ()
+    default_timeout: float = 0
+    # For the routes that are in a transaction, by their `is_async`.
+    pools: Mapping[bool, PoolLimit | None] = field(default_factory=dict)
     # Deletes old rows of the inbox, and returns whether there are more. It runs on the caller's loop if `prunes_async`.
     prune: Callable[[], Coroutine[Any, Any, bool]] | None = None
     prunes_async: bool = False
@@ -72,17 +86,25 @@ def _has_dependency(job: Job) -> bool:
     return job.delivery.limited and not job.delivery.own_limits_only
 
 
+async def _verdict(route: Route, job: Job) -> Verdict | None:
+    verdict = await judge(route, job)
+    # The failure of a handler that was told to stop says nothing about its message.
+    return None if job.stop_requested and not verdict[0].HasField("ack") else verdict
+
+
 class Run:
-    def __init__(self, core: Core, settings: WorkerSettings, plan: Plan, caller_loop: asyncio.AbstractEventLoop | None) -> None:
+    def __init__(
+        self, core: Core, settings: WorkerSettings, plan: Plan, caller_loop: asyncio.AbstractEventLoop | None, in_background: bool
+    ) -> None:
         self._core, self._settings, self._plan = core, settings, plan
         self._pid = os.getpid()
-        self._timeout = None if plan.is_participant else settings.timeout
+        self._timeout = settings.timeout or plan.default_timeout
+        self._in_background = in_background
         # The caller's loop, and the context variables that each handler starts with.
         self._caller_loop = caller_loop
         self._context = contextvars.copy_context()
         self._caller_tasks: set[asyncio.Task[None]] = set()
-        self._pool: queue.SimpleQueue[tuple[Route, Job] | None] = queue.SimpleQueue()
-        self._threads = 0
+        self._threads = Threads(settings.reuse_threads)
         self._returned: collections.deque[tuple[Job, Verdict]] = collections.deque()
         self._collecting = False
         # All that follows belongs to the I/O thread.
@@ -91,11 +113,14 @@ class Run:
         self._tasks: set[asyncio.Task[None]] = set()
         self._running: set[Job] = set()
         self._free = settings.concurrency
+        self._budgets: dict[bool, Budget] = {}
+        self._for_caller_loop: list[tuple[Route, Job]] = []
+        self._unavailable_in_a_row = 0
         self._poll: _pb.ReceiveRequest | None = None
         self._ticker: asyncio.TimerHandle | None = None
         self._waiters: list[tuple[Callable[[], object], asyncio.Event]] = []
         self._stopping = self._cut = self._over = False
-        self._disconnected = self._loop_is_blocked = False
+        self._disconnected = self._loop_is_blocked = self._is_hung = False
         self._all_overdue_since: float | None = None
         # The jobs that wait for the caller's loop, and since when.
         self._not_begun: collections.deque[tuple[float, Job]] = collections.deque()
@@ -116,7 +141,7 @@ class Run:
 
     @property
     def state(self) -> WorkerState:
-        if self._over or self.inherited or self.ended.done():
+        if self._over or self._is_hung or self.inherited or self.ended.done():
             return "stopped"
         if self._stopping:
             return "draining"
@@ -172,39 +197,64 @@ class Run:
                     timer.cancel()
 
     async def _run(self) -> Worked:
-        leases = self._leases
+        self._budgets = {is_async: budget_of(limit) for is_async, limit in self._plan.pools.items() if limit}
+        for budget in self._budgets.values():
+            budget.listeners.add(self._changed)
         receiver = self._spawn(self._receive())
         pruner = self._spawn(self._keep_pruning())
         await self._until(lambda: self._stopping)
+        if self._is_hung:
+            self._fail(RuntimeError(_HUNG), cut=True)
         await _io.cancel([receiver, pruner])
+        for budget in self._budgets.values():
+            budget.listeners.remove(self._changed)
+        await self._drain()
+        worked = await self._end()
+        if self._error is not None:
+            raise self._error
+        return worked
+
+    async def _drain(self) -> None:
+        leases = self._leases
         recovery = self._spawn(self._recover_receive())
         for job in [job for job in self._running if job.claim()]:
-            self._running.discard(job)
-            leases.settle(job, release())
+            self._give_back(job)
         await self._until(lambda: not self._running or self._cut, self._settings.drain)
         for job in self._running:
             job.request_stop()
         await self._until(lambda: not self._running, _GRACE)
         for job in self._running:
-            leases.settle(job, release())
+            if not job.is_counted:
+                leases.settle(job, release())
         await asyncio.wait([recovery])
-        await self._until(lambda: not leases.held, _LAST_CALLS)
+        await self._until(lambda: not leases.unanswered, _LAST_CALLS)
         if await leases.release_commits():
-            await self._until(lambda: not leases.held, _LAST_CALLS)
+            await self._until(lambda: not leases.unanswered, _LAST_CALLS)
         if self._pruning is not None:
             # The program may be about to close its database.
             await asyncio.wait([self._pruning], timeout=_LAST_CALLS)
             self._pruning.cancel()
+
+    async def _end(self) -> Worked:
+        """Gives up all but the counted leases of running handlers. Those last until they return, or the client is closed."""
         self._over = True
-        await _io.cancel(self._tasks)
-        for _ in range(self._threads):
-            self._pool.put(None)
-        if leases.held:
-            log.warning("the worker has stopped with %d messages not settled; they will be delivered again", len(leases.held))
-            leases.ended["lost"] += len(leases.held)
-        if self._error is not None:
-            raise self._error
-        return Worked(**leases.ended)
+        old, self._leases = self._leases, Leases(self._core, self._settings.lease, self._spawn, self._settled)
+        if kept := {job for job in old.held if job.settlement is None}:
+            log.warning("the worker has stopped, but %d handlers still run, and keep their leases", len(kept))
+            self._leases.held = kept
+            self._core.on_close.add(self._let_leases_expire)
+        await _io.cancel(list(self._tasks))
+        self._threads.close()
+        _django_connections.close_kept()
+        if old.unanswered:
+            log.warning("the worker has stopped with %d messages not settled; they will be delivered again", old.unanswered)
+        old.ended["lost"] += len(old.held)
+        return Worked(**old.ended)
+
+    async def _let_leases_expire(self) -> None:
+        if not self.inherited:
+            self._leases.held.clear()
+            await _io.cancel(self._tasks)
 
     async def _keep_pruning(self) -> None:
         while self._plan.prune is not None:
@@ -226,22 +276,30 @@ class Run:
             return False
         finally:
             if not self._plan.prunes_async:
-                _isolation.close_django_connections(thread_ends=True)
+                _django_connections.end_thread(keep=False)
 
-    def _has_room(self) -> bool:
-        return not self._loop_is_blocked and self._free > 0 and self._leases.unanswered < 2 * self._settings.concurrency
+    def _room(self) -> int:
+        """How many handlers can begin now."""
+        if self._loop_is_blocked or self._leases.unanswered >= 2 * self._settings.concurrency:
+            return 0
+        room = self._free
+        for budget in self._budgets.values():
+            room = min(room, budget.room())
+        return room
 
     async def _receive(self) -> None:
-        (first, *more), lease, name = self._plan.queues, self._settings.lease, self._settings.name()
+        order, lease, name = QueueOrder(self._plan.queues, self._plan.with_steps), self._settings.lease, self._settings.name()
         while True:
-            await self._until(self._has_room)
+            while not (room := self._room()):
+                await self._until(self._room)
             if self._stopping:
                 return
+            first, *more = order.next()
             self._poll = _pb.ReceiveRequest(
                 namespace=self._core.namespace,
                 queue=first,
                 more_queues=more,
-                max_messages=min(self._free, 1_000),
+                max_messages=min(room, 1_000),
                 lease=None if lease is None else _time.to_wire(lease),
                 worker=name,
             )
@@ -257,9 +315,10 @@ class Run:
                 await asyncio.sleep(1)
             else:
                 self._poll, self._disconnected = None, False
+                order.note(reply.deliveries)
                 self._dispatch(self._hold(reply, sent))
 
-    def _on_receive_failure(self) -> None:
+    def _on_receive_failure(self, error: TicketrailError) -> None:
         self._disconnected = True
 
     async def _recover_receive(self) -> None:
@@ -276,7 +335,7 @@ class Run:
         jobs = [Job(delivery) for delivery in reply.deliveries]
         for job in jobs:
             job.namespace, job.codec, job.hooks = self._core.namespace, self._core.codec, self._core.hooks
-            job.caller_loop, job.on_deadline = self._caller_loop, self._settings.on_deadline
+            job.caller_loop, job.on_deadline, job.timeout = self._caller_loop, self._settings.on_deadline, self._timeout
             self._leases.hold(job, since)
         if jobs and self._ticker is None:
             self._ticker = self._loop.call_later(_TICK, self._watched, self._tick)
@@ -284,8 +343,9 @@ class Run:
 
     def _tick(self) -> None:
         self._ticker = None
-        if self._over or not (self._leases.held or self._running):
-            self._all_overdue_since = None
+        if not self._leases.held and (self._over or not self._running):
+            self._core.on_close.discard(self._let_leases_expire)
+            self._all_overdue_since, self._is_hung = None, False
             self._not_begun.clear()
             return
         self._ticker = self._loop.call_later(_TICK, self._watched, self._tick)
@@ -305,10 +365,8 @@ class Run:
                 return
             self._not_begun.popleft()
             if job.claim():
-                self._running.discard(job)
-                self._leases.settle(job, release())
                 self._pause_until_loop_runs()
-                self._release_slot(job)
+                self._give_back(job)
 
     def _pause_until_loop_runs(self) -> None:
         def resume() -> None:
@@ -321,58 +379,85 @@ class Run:
             _io.post(self._caller_loop, self._loop.call_soon_threadsafe, resume)
 
     def _watch_for_hang(self, overdue: int, now: float) -> None:
-        if overdue < self._settings.concurrency:
-            self._all_overdue_since = None
+        has_no_connection = overdue and any(budget.is_all_overdue() for budget in self._budgets.values())
+        if self._over or (overdue < self._settings.concurrency and not has_no_connection):
+            self._all_overdue_since, self._is_hung = None, False
         elif self._all_overdue_since is None:
             self._all_overdue_since = now
-        elif now - self._all_overdue_since >= max(_HUNG_AFTER_TIMEOUTS * (self._settings.timeout or 0), _HUNG_AFTER_MIN):
-            self._fail(RuntimeError("expected handlers that end at their timeout, but all of them hang"), cut=True)
+        elif now - self._all_overdue_since >= max(_HUNG_AFTER_TIMEOUTS * self._timeout, _HUNG_AFTER_MIN):
+            if self._stopping or not self._in_background:
+                self._fail(RuntimeError(_HUNG), cut=True)
+            elif not self._is_hung:
+                # Nobody waits for its error, so the application would live on without it for good.
+                log.error("the worker of %s stops until a handler returns: %s", ", ".join(self._plan.queues), _HUNG)
+                self._is_hung = True
 
     def _time_out(self, job: Job) -> None:
-        if job.settlement is None:
-            text = f"expected the handler to end within {self._settings.timeout:g} s, but it did not"
+        if job.timed_out is None and job.settlement is None:
+            text = f"expected the handler to end within {self._timeout:g} s, but it did not"
             log_failure(job, logging.WARNING, text)
             # Without a breaker, nothing would ever end the holds of a message that always hangs.
             held = _has_dependency(job) and not self._plan.is_participant
             error = DependencyUnavailableError(text) if held else RetryError("TIMEOUT", text)
-            self._leases.settle(job, failure(error, _stack_trace.of_thread(job.thread)))
+            job.timed_out = failure(error, _stack_trace.of_thread(job.thread))
+            if job.is_counted:
+                self._loop.call_later(_GRACE, self._warn_if_running, job)
+            else:
+                self._leases.settle(job, job.timed_out)
         job.request_stop()
+
+    def _warn_if_running(self, job: Job) -> None:
+        if job in self._running:
+            log_failure(
+                job, logging.WARNING, "the handler still runs after its timeout, and keeps its lease, which a limit counts"
+            )
 
     def _dispatch(self, jobs: list[Job]) -> None:
         self._free -= len(jobs)
         self._running.update(jobs)
-        for_caller_loop = []
         for job in jobs:
             # The limits of a queue count leases, so such a slot stays taken until the lease has ended.
             job.holds += job.delivery.limited
             route = self._plan.route(job)
-            if route.is_async:
-                for_caller_loop.append((route, job))
-                self._not_begun.append((monotonic(), job))
-                continue
-            self._pool.put((route, job))
-            if self._threads < len(self._running):
-                self._threads += 1
-                with _io.hidden_loop():
-                    self._start_thread(f"ticketrail-handler-{self._threads}")
-        if for_caller_loop:
-            assert self._caller_loop is not None
-            self._caller_loop.call_soon_threadsafe(self._start_on_caller_loop, for_caller_loop, context=self._context.copy())
+            if route.in_transaction and (budget := self._budgets.get(route.is_async)):
+                budget.take(job, partial(self._watched, partial(self._begin, route, job)))
+                if budget.is_waiting(job):
+                    self._loop.call_later(_BEGIN_TIMEOUT, self._give_back_if_waiting, budget, job)
+            else:
+                self._begin(route, job)
 
-    def _start_thread(self, name: str) -> None:
-        threading.Thread(target=self._serve, name=name, daemon=True).start()
+    def _give_back_if_waiting(self, budget: Budget, job: Job) -> None:
+        if budget.is_waiting(job):
+            self._give_back(job)
 
-    def _serve(self) -> None:
-        # The child of a handler that forks must not go on with its parent's messages.
-        while not self.inherited and (work := self._pool.get()):
-            self._context.copy().run(self._handle_blocking, *work)
-            if not self._settings.reuse_threads and not self.inherited:
-                # Thread locals end with their thread. While the interpreter exits, no new one can start.
-                with contextlib.suppress(RuntimeError):
-                    return self._start_thread(threading.current_thread().name)
+    def _give_back(self, job: Job) -> None:
+        self._forget(job)
+        self._leases.settle(job, release())
+        self._release_slot(job)
+
+    def _forget(self, job: Job) -> None:
+        self._running.discard(job)
+        for budget in self._budgets.values():
+            budget.give_back(job)
+
+    def _begin(self, route: Route, job: Job) -> None:
+        if not route.is_async:
+            self._threads.run(partial(self._context.copy().run, self._handle_blocking, route, job))
+            return
+        # One wake-up of the caller's loop serves all jobs of a receive.
+        if not self._for_caller_loop:
+            self._loop.call_soon(self._watched, self._wake_caller_loop)
+        self._for_caller_loop.append((route, job))
+        self._not_begun.append((monotonic(), job))
+
+    def _wake_caller_loop(self) -> None:
+        assert self._caller_loop is not None
+        batch, self._for_caller_loop = self._for_caller_loop, []
+        self._caller_loop.call_soon_threadsafe(self._start_on_caller_loop, batch, context=self._context.copy())
 
     def _handle_blocking(self, route: Route, job: Job) -> None:
         job.thread, job.thread_ends = threading.get_ident(), not self._settings.reuse_threads
+        self._report_returned()
         _io.drive(self._handle(route, job))
 
     def _start_on_caller_loop(self, batch: list[tuple[Route, Job]]) -> None:
@@ -382,46 +467,60 @@ class Run:
             task.add_done_callback(self._caller_tasks.discard)
 
     async def _handle(self, route: Route, job: Job) -> None:
-        """Runs on a thread of the pool, or on the caller's loop."""
+        """Runs on the job's thread, or on the caller's loop."""
         if not job.claim():
             return
         verdict: Verdict | None = None
         try:
-            if route.is_async:
-                await _isolation.close_django_connections_of_loop()
-            if not self._stopping:
-                if self._timeout is not None:
-                    job.set_deadline(monotonic() + self._timeout)
-                verdict = await judge(route, job)
-                # The failure of a handler that was told to stop says nothing about its message.
-                if job.stop_requested and not verdict[0].HasField("ack"):
-                    verdict = None
-                elif route.is_async and verdict[0].retry.code == CANCELLED:
-                    # A loop that shuts down cancels its tasks in any order. The worker's must have its turn before `_collect`.
-                    await asyncio.sleep(0)
+            if self._stopping:
+                return
+            if self._timeout and not self._plan.is_participant:
+                job.set_deadline(monotonic() + self._timeout)
+            if not route.is_async:
+                verdict = await _verdict(route, job)
+                return
+            async with _isolation.orm_scope(job):
+                verdict = await _verdict(route, job)
+            if verdict and verdict[0].retry.code == CANCELLED:
+                # A loop that shuts down cancels its tasks in any order. The worker's must have its turn before `_collect`.
+                await asyncio.sleep(0)
         finally:
             if job.deadline is not None:
                 job.set_deadline(None)
             self._returned.append((job, verdict or (release(), None)))
-            # One wake-up serves all handlers that end before the I/O thread gets to them.
-            if not self._collecting:
-                self._collecting = True
-                self._loop.call_soon_threadsafe(self._watched, self._collect, context=contextvars.Context())
+            self._report_returned()
+
+    def _report_returned(self) -> None:
+        """One wake-up serves all handlers that end before the I/O thread gets to them.
+
+        A call costs far more than a short job. So it waits until all received jobs have begun, or for the next tick.
+        """
+        if self._returned and not self._collecting and (self._stopping or not self._threads.has_backlog()):
+            self._collecting = True
+            self._loop.call_soon_threadsafe(self._watched, self._collect, context=contextvars.Context())
 
     def _collect(self) -> None:
         self._collecting = False
-        while self._returned and not self._over:
+        while self._returned:
             job, (settlement, commit) = self._returned.popleft()
-            self._running.discard(job)
-            if self._stopping and settlement.retry.code == CANCELLED:
+            self._forget(job)
+            if job.timed_out is not None:
+                settlement, commit = job.timed_out, None
+            elif self._stopping and settlement.retry.code == CANCELLED:
                 # A loop that shuts down cancels all its tasks: the worker, and its handlers too.
                 settlement = release()
-            self._leases.settle(job, settlement, commit)
-            if settlement.HasField("unavailable") and not _has_dependency(job):
+            if job in self._leases.held:
+                self._leases.settle(job, settlement, commit)
+            self._unavailable_in_a_row = self._unavailable_in_a_row + 1 if settlement.HasField("unavailable") else 0
+            if self._unavailable_in_a_row and self._must_rest(job):
                 self._rest(job, monotonic() + _REST)
                 self._changed()
             else:
                 self._release_slot(job)
+
+    def _must_rest(self, job: Job) -> bool:
+        """After an unavailable result. It need not if the server holds the rest back: by a breaker, or by the message's key."""
+        return not _has_dependency(job) and (not job.delivery.holds_key or self._unavailable_in_a_row >= _ALL_DOWN)
 
     def _rest(self, job: Job, until: float) -> None:
         """A test that skips time skips this too."""

@@ -7,6 +7,7 @@ no lock.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import copy
 import functools
@@ -16,8 +17,8 @@ from time import monotonic
 from typing import Any, NamedTuple, TypeVar
 
 from . import _io, _pb
-from ._core import Attempts, Core, backoff, is_final, log, unknown
-from ._errors import TicketrailError, UnavailableError, UnknownOutcomeError, item_error
+from ._core import MERGED_BYTES, Attempts, Core, backoff, is_final, log, unknown
+from ._errors import TicketrailError, UnavailableError, UnknownOutcomeError, is_too_large, item_error
 
 T = TypeVar("T")
 
@@ -26,10 +27,12 @@ _IN_FLIGHT = 4
 _LONGEST_WAIT = 0.01
 # An item with less time than this does not wait.
 _LEAST_TIME = 0.1
-# A larger item goes alone. So a full call stays below the server's limit of 4 MiB.
+# A larger item goes alone.
 _ITEM_BYTES = 32 << 10
 # How much longer than its deadline an item waits for its call, which may yet turn out to have had no effect.
 _GRACE = 0.1
+# The metadata with the number of items, each of which counts as a request in a quota.
+_SHARED = "ticketrail-shared"
 
 
 class Kind(NamedTuple):
@@ -91,10 +94,11 @@ async def send(core: Core, kind: Kind, name: str, item: Any, alone: Callable[[At
             gathering = core.gatherings[key] = Gathering(core, *key)
         if gathering.in_flight < _IN_FLIGHT:
             gathering.in_flight += 1
-            try:
+            with contextlib.ExitStack() as in_flight:
+                in_flight.callback(gathering.call_ended)
+                # Others may have room, under another key.
+                attempts.on_full = in_flight.close
                 return await alone(attempts)
-            finally:
-                gathering.call_ended()
         reply: T | _NoEffect = await gathering.add(item, attempts)
         if not isinstance(reply, _NoEffect):
             return reply
@@ -114,12 +118,16 @@ class Gathering:
         self._core, self._loop, self._kind, self._name = core, loop, kind, name
         self.in_flight = 0
         self.waiting: list[_Waiting] = []
+        self._bytes = 0
         self._timer: asyncio.TimerHandle | None = None
         # The loop has only weak references to its tasks.
         self._calls: set[asyncio.Task[None]] = set()
 
     def add(self, item: Any, attempts: Attempts) -> asyncio.Future[Any]:
-        reply = self._loop.create_future()
+        reply, size = self._loop.create_future(), item.ByteSize()
+        if self._bytes + size > MERGED_BYTES:
+            self._send_waiting()
+        self._bytes += size
         self.waiting.append(_Waiting(item, attempts, reply))
         if len(self.waiting) == self._kind.most:
             self._send_waiting()
@@ -137,7 +145,7 @@ class Gathering:
     def _send_waiting(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        waiting, self.waiting, self._timer = self.waiting, [], None
+        waiting, self.waiting, self._bytes, self._timer = self.waiting, [], 0, None
         self.in_flight += 1
         # The call belongs to no caller, so it gets none of their context variables.
         call = contextvars.Context().run(self._loop.create_task, self._deliver(waiting))
@@ -192,7 +200,7 @@ class Gathering:
         request.request_id.token = os.urandom(16)
         while True:
             try:
-                reply, _ = await core.attempt(request, 0, latest.deadline, {})
+                reply, _ = await core.attempt(request, 0, latest.deadline, {_SHARED: str(len(waiting))})
                 if not request.request_id.repeat or _settles_doubt(reply, getattr(reply, self._kind.results)):
                     return reply
                 error: TicketrailError = UnknownOutcomeError("the leader has no room for the repeated call")
@@ -201,6 +209,9 @@ class Gathering:
             if not request.request_id.repeat and not isinstance(error, UnknownOutcomeError):
                 # A final refusal may be the fault of one item. After any other failure, single calls could swamp the cluster.
                 return _NoEffect(error, gathers_again=not is_final(error, in_doubt=False))
+            if error.reason == "INVALID" and not is_too_large(error):
+                # That depends only on the request, so no earlier attempt has had an effect either.
+                return _NoEffect(error)
             request.request_id.repeat = True
             failed += 1
             pause = backoff(failed) + (error.retry_after or 0)

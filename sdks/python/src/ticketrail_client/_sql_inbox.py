@@ -13,6 +13,7 @@ from typing import Any
 
 from . import _causes, _io, _time
 from ._bodies import Codec
+from ._budget import PoolLimit
 from ._errors import RetryError, TaskError
 from ._handler import Handler, Result
 from ._inbox import LONGEST_KEPT, Change, Inbox, Record
@@ -56,6 +57,10 @@ class SqlInbox(Inbox):
 
         A handler's has the isolation level that the program has chosen. The inbox's own are READ COMMITTED where possible.
         """
+
+    @abc.abstractmethod
+    def _pool_limit(self, is_async: bool) -> PoolLimit | None:
+        """How many handlers may be in a transaction at one time; None: any number."""
 
     def forget(self, keep: float | timedelta) -> int:
         """Deletes the records of steps that changed last longer than `keep` ago, and returns their number. It blocks.

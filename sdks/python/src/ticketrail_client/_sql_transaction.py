@@ -15,9 +15,11 @@ from time import monotonic
 from typing import Any
 
 from . import _causes, _dual_write, _io
+from ._cancel import cancelling_statements, cancelling_task
 from ._errors import DependencyUnavailableError, RetryError, TaskError
 from ._handler import Result
 from ._inbox import Change, Record
+from ._task import Job
 
 # How long the database may take for a statement that waits for no lock.
 SILENCE = 15
@@ -51,6 +53,9 @@ AFTER_HANDLER = resources.files(__package__).joinpath("after-handler.sql").read_
 # The beginnings of the SQLSTATEs that no message is to blame for. All SDKs have this table. It lacks 53200 and 53400, since one
 # statement can use up the locks, the memory or the temporary files, and would do so at each attempt.
 _OUTAGES = ("080", "25006", "530", "531", "533", "57P", "58", "XX")
+# The transaction status of libpq while a statement runs.
+_ACTIVE = 1
+_CANCEL_TIMEOUT = 3
 _READ_ONLY = "25006"
 IN_FAILED_TRANSACTION = "25P02"
 _NO_SUCH_CURSOR = "34000"
@@ -129,6 +134,11 @@ class Transaction(abc.ABC):
         with socket.socket(fileno=socket.dup(self.raw.fileno())) as copy:
             copy.shutdown(socket.SHUT_RDWR)
 
+    def _cancel_statement(self) -> None:
+        # After a handler's `close`, a pool may have lent the connection to someone else.
+        if not self.is_closed() and self.raw.info.transaction_status == _ACTIVE:
+            self.raw.cancel_safe(timeout=_CANCEL_TIMEOUT) if hasattr(self.raw, "cancel_safe") else self.raw.cancel()
+
     def sqlstate(self, error: BaseException | None) -> str:
         """That of the error, or of the driver's error that it wraps; empty if there is none."""
         return _causes.sqlstate(error) or _causes.sqlstate(error and error.__cause__)
@@ -159,11 +169,13 @@ class Transaction(abc.ABC):
             return RetryError(state, "expected a transaction that can write the inbox, but the handler has made it read-only")
         return None
 
-    async def guarded(self, handler: Callable[[], Awaitable[Result]]) -> Result:
-        """Runs a handler, and makes sure that it leaves the transaction open."""
+    async def guarded(self, job: Job, handler: Callable[[], Awaitable[Result]]) -> Result:
+        """Runs a handler, and makes sure that it leaves the transaction open. A request to stop cancels its statement."""
         ends = monotonic() + self._idle
         try:
-            return await self._guard(handler)
+            # A driver for asyncio cancels its statement with its task.
+            with cancelling_task(job) if job.thread is None else cancelling_statements(job, self._cancel_statement):
+                return await self._guard(handler)
         except DependencyUnavailableError as error:
             # PostgreSQL ends a session that is idle for this long. Its last error, 25P03, may be lost with the connection.
             is_cut_off = isinstance(error.__cause__, self.errors) and self.sqlstate(error.__cause__) in ("25P03", "", "08003")

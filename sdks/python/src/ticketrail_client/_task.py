@@ -53,6 +53,10 @@ class Job:
     lease_ends = 0.0
     lease_third = 0.0
     extend_at = 0.0
+    # The longest time for its handler; 0: no limit.
+    timeout = 0.0
+    # Its settlement, whatever the handler's result, once the timeout is over.
+    timed_out: _pb.Settlement | None = None
     settlement: _pb.Settlement | None = None
     # How many of the handler's end and the settlement still keep the slot.
     holds = 1
@@ -65,6 +69,11 @@ class Job:
         # A lock is much cheaper than an Event, and few handlers ever wait.
         self._unstopped = threading.Lock()
         self._unstopped.acquire()
+
+    @property
+    def is_counted(self) -> bool:
+        """Whether a limit counts its lease, which must then last for as long as the handler runs."""
+        return self.delivery.lease_counted if self.delivery.HasField("lease_counted") else self.delivery.limited
 
     def set_deadline(self, deadline: float | None) -> None:
         self.deadline = deadline

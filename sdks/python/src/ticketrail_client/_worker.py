@@ -14,7 +14,7 @@ from ._core import Core
 from ._handler import Handler, Route
 from ._inbox import Inbox
 from ._results import Worked
-from ._run import Plan, Run, WorkerState
+from ._run import INBOX_TIMEOUT, Plan, Run, WorkerState
 from ._settings import WorkerOptions, WorkerSettings
 from ._task import Task
 
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 
 
 def plain(
-    core: Core, queue: str, function: Callable[..., object], inbox: Inbox | None, options: WorkerOptions, *, allow_async: bool
-) -> tuple[WorkerOptions, Callable[[], Plan]]:
-    """The options and the plan of a queue's worker."""
+    core: Core, queue: str, function: Callable[..., object], inbox: Inbox | None, *, allow_async: bool
+) -> Callable[[], Plan]:
+    """What makes the plan of a queue's worker."""
     marking = None if inbox is None else _sql_inbox.transactional(inbox, "processed markers")
     offered = ("body", "task")
     if marking is None:
@@ -36,12 +36,17 @@ def plain(
         handler.require_blocking()
     if marking is None:
         route = Route(lambda job: handler.handle(job, Task(job)), handler.is_async)
-        return options, lambda: Plan([queue], lambda _: route)
+        return lambda: Plan([queue], lambda _: route)
     marking._require_support(handler.is_async)
-    timeout = WorkerSettings(options).timeout or _markers.TIMEOUT
-    route = Route(partial(_markers.once, marking, timeout, handler), handler.is_async)
-    plan = Plan([queue], lambda _: route, prune=partial(marking._prune_markers, handler.is_async), prunes_async=handler.is_async)
-    return {**options, "timeout": timeout}, lambda: plan
+    route = Route(partial(_markers.once, marking, handler), handler.is_async, in_transaction=True)
+    return lambda: Plan(
+        [queue],
+        lambda _: route,
+        default_timeout=INBOX_TIMEOUT,
+        pools={handler.is_async: marking._pool_limit(handler.is_async)},
+        prune=partial(marking._prune_markers, handler.is_async),
+        prunes_async=handler.is_async,
+    )
 
 
 class BaseWorker:
@@ -65,10 +70,10 @@ class BaseWorker:
         if self._run is not None:
             self._run.stop()
 
-    def _start(self, home: asyncio.AbstractEventLoop | None) -> Run:
+    def _start(self, home: asyncio.AbstractEventLoop | None, *, in_background: bool = False) -> Run:
         if self._run is not None:
             raise RuntimeError("expected a worker that has not run yet, but this one has; make a new one")
-        self._run = Run(self._core, self._settings, self._plan(), home)
+        self._run = Run(self._core, self._settings, self._plan(), home, in_background)
         if self._stopped:
             self._run.stop()
         return self._run
@@ -85,7 +90,8 @@ class BaseWorker:
 class Worker(BaseWorker):
     """Calls a handler for each message, on threads of its own. It comes from `Queue.worker`, and runs once.
 
-    `run` works in the foreground. As a context manager, it works in the background, and stops gracefully at the end.
+    `run` works in the foreground. As a context manager, it works in the background, and stops gracefully at the end. If all
+    its handlers hang there, it is `stopped` until one of them returns.
     """
 
     def run(self, *, signals: bool = False) -> Worked:
@@ -107,7 +113,7 @@ class Worker(BaseWorker):
             return run.ended.result()
 
     def __enter__(self) -> Self:
-        self._start(None)
+        self._start(None, in_background=True)
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -134,7 +140,7 @@ class AsyncWorker(BaseWorker):
             return ended.result()
 
     async def __aenter__(self) -> Self:
-        self._start(asyncio.get_running_loop())
+        self._start(asyncio.get_running_loop(), in_background=True)
         return self
 
     async def __aexit__(self, *_: object) -> None:

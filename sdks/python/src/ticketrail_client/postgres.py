@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any
 
 from . import _io, schema
+from ._budget import PoolLimit
 from ._errors import TaskError
 from ._notices import logging_warnings
 from ._sql_inbox import KEEP_MARKERS, SqlInbox
@@ -75,6 +76,9 @@ class PostgresInbox(SqlInbox):
     def close(self) -> None:
         """Closes the idle connections. A later use opens new ones."""
         _close_pools(self._pools)
+
+    def _pool_limit(self, is_async: bool) -> PoolLimit:
+        return PoolLimit((id(self), is_async), self._connections)
 
     @contextlib.asynccontextmanager
     async def _begin(self, idle: float, is_async: bool, *, for_handler: bool = False) -> AsyncIterator[_Transaction]:

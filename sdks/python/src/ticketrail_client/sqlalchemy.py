@@ -11,10 +11,11 @@ from datetime import timedelta
 from functools import partial
 from typing import Any
 
-from sqlalchemy import exc, text
+from sqlalchemy import QueuePool, exc, text
 from sqlalchemy.orm import sessionmaker
 
 from . import _adapters, _io, _sqlalchemy_ends
+from ._budget import PoolLimit, shared_with_application
 from ._errors import RetryError
 from ._sql_inbox import KEEP_MARKERS, SqlInbox
 from ._sql_transaction import IN_FAILED_TRANSACTION, READ_COMMITTED, SILENCE, Transaction, outage, resolved
@@ -51,6 +52,12 @@ class SQLAlchemyInbox(SqlInbox):
         if is_async != self._is_async:
             needed, given = ("an async_sessionmaker", "async") if is_async else ("a sessionmaker", "blocking")
             raise TypeError(f"expected an inbox with {needed} for {given} code, but it has the other kind")
+
+    def _pool_limit(self, is_async: bool) -> PoolLimit | None:
+        pool = getattr(self._sessions.kw.get("bind"), "pool", None)
+        if not isinstance(pool, QueuePool) or pool.size() == 0 or (overflow := getattr(pool, "_max_overflow", -1)) < 0:
+            return None
+        return shared_with_application(pool, pool.size() + overflow)
 
     @contextlib.asynccontextmanager
     async def _begin(self, idle: float, is_async: bool, *, for_handler: bool = False) -> AsyncIterator[Transaction]:

@@ -1,3 +1,4 @@
+import asyncio
 import contextlib
 import logging
 from collections.abc import Callable, Iterator
@@ -5,6 +6,7 @@ from typing import Any
 
 import psycopg
 import pytest
+from asgiref.sync import sync_to_async
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
@@ -12,7 +14,7 @@ from django.db import IntegrityError, OperationalError, ProgrammingError, close_
 
 from shop.models import LedgerEntry, Order
 from support import ROOT, column, stats, until
-from ticketrail_client import AsyncClient, Call, Hook, Outgoing, PermanentError, RetryError, Task, _dual_write, schema
+from ticketrail_client import AsyncClient, Call, Hook, Outgoing, PermanentError, RetryError, Task, _dual_write, _isolation, schema
 from ticketrail_client.django import DjangoInbox, get_client, outbox
 from ticketrail_client.django.testing import _url, running_server
 from ticketrail_client.testing import Server, run_handler
@@ -300,3 +302,56 @@ def test_an_async_handler_is_refused(dead_address: str) -> None:
 def test_a_test_that_never_commits_is_refused() -> None:
     with pytest.raises(RuntimeError, match="TransactionTestCase"), running_server():
         pass
+
+
+def session() -> list[Any]:
+    """The connection's process id, and what an earlier call has left in the session and in Django's wrapper."""
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT pg_backend_pid(), current_setting('shop.tenant', true), set_config('shop.tenant', 'a', false)")
+        pid, tenant, _ = cursor.fetchone()
+    left, connection.tenant = bool(tenant) or hasattr(connection, "tenant"), "a"
+    return [pid, left]
+
+
+def test_jobs_keep_a_connection_but_not_its_state(node: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(connection.settings_dict, "CONN_MAX_AGE", 600)
+    jobs = get_client().queue("jobs")
+
+    def job() -> Any:
+        return jobs.result(jobs.send(1, max_attempts=1).id).output()
+
+    def is_gone(pid: int) -> bool:
+        return not column(_url(connection), f"SELECT 1 FROM pg_stat_activity WHERE pid = {pid}")
+
+    with jobs.worker(lambda _: session()):
+        first, _ = job()
+        assert job() == [first, False]
+        runs(f"SELECT pg_terminate_backend({first})")()
+        until(lambda: is_gone(first))
+        second, _ = job()
+    until(lambda: is_gone(second))
+
+
+@pytest.mark.parametrize("threads", [3, 2])
+def test_async_jobs_keep_to_their_connections(node: Server, monkeypatch: pytest.MonkeyPatch, threads: int) -> None:
+    monkeypatch.setattr(_isolation, "_ORM_THREADS", threads)
+    first, all_began = [], asyncio.Event()
+
+    async def handle(body: object) -> bool:
+        pid, _ = await sync_to_async(session)()
+        first.append(pid)
+        all_began.set() if len(first) == 3 else await all_began.wait()
+        return await sync_to_async(session)() == [pid, True]
+
+    async def main() -> list[bool]:
+        jobs = node.async_client().queue("jobs")
+        async with jobs.worker(handle):
+            return [(await jobs.result(sent.id)).output() for sent in await jobs.send_many(range(3))]
+
+    assert (asyncio.run(main()), len(set(first))) == ([True] * 3, threads)
+
+
+@pytest.mark.parametrize(("pool", "handlers"), [(True, 3), ({"min_size": 1}, 1), ({"min_size": 2, "max_size": 10}, 8)])
+def test_handlers_leave_a_part_of_the_pool(monkeypatch: pytest.MonkeyPatch, pool: object, handlers: int) -> None:
+    monkeypatch.setitem(connection.settings_dict["OPTIONS"], "pool", pool)
+    assert DjangoInbox()._pool_limit(False).handlers == handlers

@@ -26,6 +26,7 @@ from test_transactions import (  # noqa: F401
     each_place,
     test_a_handlers_search_path_ends_with_it,
     test_a_table_lock_is_refused_at_repeatable_read,
+    test_a_timeout_cancels_the_statement,
     test_a_timeout_is_kept,
     test_no_row_outlives_an_ended_transaction,
     test_nothing_is_written_in_a_read_only_transaction,

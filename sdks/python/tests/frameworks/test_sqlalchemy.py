@@ -4,12 +4,13 @@ import gc
 from collections.abc import Callable
 from typing import Any
 
+import psycopg
 import pytest
 from sqlalchemy import create_engine, exc, select, text
 from sqlalchemy.ext.asyncio import async_sessionmaker, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column, scoped_session, sessionmaker
 
-from support import column, stats
+from support import column, stats, until
 from ticketrail_client import AsyncClient, Call, Client, RetryError, Task, schema
 from ticketrail_client.sqlalchemy import SQLAlchemyInbox
 from ticketrail_client.testing import Server
@@ -355,3 +356,47 @@ def test_a_call_that_nobody_commits_is_logged_with_asyncio(
 
     asyncio.run(main())
     assert column(rail_database_url, GROUPS) == ["commit"]
+
+
+def test_handlers_leave_a_part_of_the_pool(server: Server, name: str, rail_database_url: str) -> None:
+    begun, gate = [], asyncio.Event()
+
+    async def handle(body: object, task: Task, db: Any) -> None:
+        begun.append(body)
+        await gate.wait()
+
+    async def main() -> None:
+        engine = create_async_engine(url_of(rail_database_url, "asyncpg"), pool_size=2, max_overflow=1)
+        queue = server.async_client().queue(name)
+        first, second = (queue.worker(handle, inbox=SQLAlchemyInbox(async_sessionmaker(engine))) for _ in range(2))
+        async with first, second:
+            await queue.send_many(range(10))
+            await asyncio.to_thread(until, lambda: len(begun) >= 2)
+            async with engine.connect():
+                assert len(begun) == 2
+            gate.set()
+            await asyncio.to_thread(until, lambda: len(begun) == 10)
+        await engine.dispose()
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("driver", FOR_ASYNCIO)
+def test_a_timeout_cancels_the_flush(server: Server, name: str, rail_database_url: str, driver: str) -> None:
+    async def handle(body: object, task: Task, db: Any) -> None:
+        db.add(Effect(key="waits"))
+
+    def waits() -> bool:
+        return bool(column(rail_database_url, "SELECT 1 FROM pg_locks WHERE relation = 'effects'::regclass AND NOT granted"))
+
+    async def main() -> None:
+        engine = create_async_engine(url_of(rail_database_url, driver))
+        queue = server.async_client().queue(name)
+        await queue.send(1, max_attempts=1)
+        async with queue.worker(handle, inbox=SQLAlchemyInbox(async_sessionmaker(engine)), timeout=3):
+            await asyncio.to_thread(until, lambda: stats(server, name)["failed"] and not waits())
+        await engine.dispose()
+
+    with psycopg.connect(rail_database_url) as other:
+        other.execute("LOCK TABLE effects")
+        asyncio.run(main())

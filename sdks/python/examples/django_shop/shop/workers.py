@@ -50,10 +50,9 @@ def send_receipt(receipt: Receipt) -> None:
 
 def workers() -> list[Worker]:
     client, inbox = get_client(), DjangoInbox()
-    # Threads that are reused keep their database connections.
-    steps = client.participant(inbox, reuse_threads=True)
+    steps = client.participant(inbox)
     steps.step("stock.reserve", transaction=True)(reserve)
     steps.undo("stock.release", transaction=True)(release)
     steps.step("card.charge", transaction=True)(charge)
     steps.undo("card.refund", transaction=True)(refund)
-    return [steps, client.queue("receipts").worker(send_receipt, inbox=inbox, reuse_threads=True)]
+    return [steps, client.queue("receipts").worker(send_receipt, inbox=inbox)]

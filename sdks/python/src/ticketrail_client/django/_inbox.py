@@ -10,12 +10,17 @@ from typing import Any
 
 from django.db import Error, connections, transaction
 
+from .. import _django_connections
 from .._adapters import suggesting_migrate
+from .._budget import PoolLimit, shared_with_application
 from .._core import log
 from .._sql_inbox import KEEP_MARKERS, SqlInbox
 from .._sql_transaction import IN_FAILED_TRANSACTION, READ_COMMITTED, Transaction
 from ._databases import noting_other_writes
 from ._project import database
+
+# psycopg's default.
+_POOL_SIZE = 4
 
 
 class DjangoInbox(SqlInbox):
@@ -34,6 +39,13 @@ class DjangoInbox(SqlInbox):
     def _require_support(self, is_async: bool) -> None:
         if is_async:
             raise TypeError("expected blocking code for a DjangoInbox, but got `async def`; Django has no transactions for that")
+
+    def _pool_limit(self, is_async: bool) -> PoolLimit | None:
+        alias = database(self._using)
+        if not (pool := connections.settings.get(alias, {}).get("OPTIONS", {}).get("pool")):
+            return None
+        options = {} if pool is True else pool
+        return shared_with_application(alias, options.get("max_size") or options.get("min_size", _POOL_SIZE))
 
     @contextlib.asynccontextmanager
     async def _begin(self, idle: float, is_async: bool, *, for_handler: bool = False) -> AsyncIterator[Transaction]:
@@ -56,6 +68,7 @@ class DjangoInbox(SqlInbox):
         finally:
             if db.met_outage:
                 db.discard()
+                _django_connections.close_kept()
         for _, callback, _ in callbacks:
             try:
                 callback()
