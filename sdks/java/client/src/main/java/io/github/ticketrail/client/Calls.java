@@ -52,6 +52,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
@@ -111,10 +112,11 @@ final class Calls {
         return enqueuing(request).run(timeout, 0).getResultsList();
     }
 
-    EnqueueResult enqueueOne(EnqueueRequest request, Exchange.Tries earlier) {
+    EnqueueResult enqueueOne(EnqueueRequest request, Exchange.Tries earlier, Consumer<Exchange.Setback> listener) {
         return enqueuing(request)
                 .withOneItem(
                         reply -> refused(reply.getResults(0).hasError(), reply.getResults(0).getError(), reply.hasPosition()))
+                .whenSetBack(listener)
                 .resume(timeout, earlier)
                 .getResults(0);
     }
@@ -123,10 +125,11 @@ final class Calls {
         return new Exchange<>(routes, ENQUEUE, (id, wait) -> request.toBuilder().setRequestId(id).build());
     }
 
-    PublishResult publishOne(PublishRequest request, Exchange.Tries earlier) {
+    PublishResult publishOne(PublishRequest request, Exchange.Tries earlier, Consumer<Exchange.Setback> listener) {
         return publishing(request)
                 .withOneItem(
                         reply -> refused(reply.getResults(0).hasError(), reply.getResults(0).getError(), reply.hasPosition()))
+                .whenSetBack(listener)
                 .resume(timeout, earlier)
                 .getResults(0);
     }
@@ -137,6 +140,10 @@ final class Calls {
 
     private static Exchange.@Nullable RefusedItem refused(boolean isRefused, ItemError error, boolean logged) {
         return isRefused ? new Exchange.RefusedItem(Refusal.of(error), logged) : null;
+    }
+
+    boolean isClosed() {
+        return routes.isClosed();
     }
 
     List<String> addresses() {
@@ -201,8 +208,10 @@ final class Calls {
     }
 
     /** The start must have passed {@link #checkFormat(StartSagaRequest)}. */
-    StartSagaResponse startOne(StartSagaRequest request, Exchange.Tries earlier) {
-        return new Exchange<>(routes, START, (id, wait) -> request.toBuilder().setRequestId(id).build()).resume(timeout, earlier);
+    StartSagaResponse startOne(StartSagaRequest request, Exchange.Tries earlier, Consumer<Exchange.Setback> listener) {
+        return new Exchange<>(routes, START, (id, wait) -> request.toBuilder().setRequestId(id).build())
+                .whenSetBack(listener)
+                .resume(timeout, earlier);
     }
 
     CompleteStepResponse complete(CompleteStepRequest request) {

@@ -20,6 +20,7 @@ final class Cancellation {
     private static final long HUNG_LEAST = 5 * Time.SECOND;
 
     private @Nullable Thread thread;
+    private @Nullable StatementCanceller statements;
     private volatile @Nullable Limit limit;
     private volatile long hungAt;
     private volatile boolean cancelled;
@@ -48,6 +49,7 @@ final class Cancellation {
         } finally {
             synchronized (this) {
                 thread = null;
+                statements = null;
                 limit = null;
             }
             Thread.interrupted();
@@ -57,9 +59,25 @@ final class Cancellation {
     synchronized void cancel() {
         if (!cancelled) {
             cancelled = true;
-            if (thread != null) {
-                thread.interrupt();
+            if (statements == null) {
+                interrupt();
+            } else {
+                statements.start(this::interrupt);
             }
+        }
+    }
+
+    private synchronized void interrupt() {
+        if (thread != null) {
+            thread.interrupt();
+        }
+    }
+
+    /** Makes a cancellation of the running handler reach its database too. */
+    synchronized void include(StatementCanceller canceller) {
+        statements = canceller;
+        if (cancelled) {
+            canceller.start(() -> {});
         }
     }
 

@@ -30,14 +30,14 @@ record Contract(Inbox inbox, Duration timeout, Map<String, AskHandler> asks) {
     record Plain<T>(TypeRef<T> type, StepHandler<T> handler) implements Step<T> {
         Verdict run(Call call) {
             T input = call.task.body(type);
-            return Verdict.returned(limited(call, () -> Returned.finished(handler.handle(input, call))), call.task);
+            return Verdict.returned(limited(call, () -> Returned.finished(call.task, handler.handle(input, call))), call.task);
         }
     }
 
     record InTransaction<T>(TypeRef<T> type, TransactionHandler<T> handler, HandlerTransactions transactions) implements Step<T> {
         Plain<T> on(InboxTable db) {
             return new Plain<>(type, (input, call) ->
-                    db.guarded(call.task, () -> Returned.finished(handler.handle(input, call, db.connection()))));
+                    db.guarded(call.task, () -> Returned.finished(call.task, handler.handle(input, call, db.connection()))));
         }
     }
 

@@ -2,6 +2,7 @@ package io.github.ticketrail.client;
 
 import com.google.protobuf.ByteString;
 import com.google.protobuf.MessageLite;
+import io.github.ticketrail.v1.ReceiveRequest;
 import io.github.ticketrail.v1.RequestId;
 import io.grpc.Metadata;
 import io.grpc.MethodDescriptor;
@@ -9,7 +10,9 @@ import io.grpc.Status;
 import java.security.SecureRandom;
 import java.util.Map;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.function.Consumer;
 import java.util.function.Function;
+import java.util.function.Predicate;
 import org.jspecify.annotations.Nullable;
 
 /** One request over all its attempts. It can be run again after it gave up, and then keeps its request id. */
@@ -19,6 +22,7 @@ final class Exchange<Q extends MessageLite, R> {
     /** An attempt with less time than this is not begun: it could only put the call in doubt. */
     private static final long LAST_CHANCE = 100 * Time.MILLISECOND;
     private static final SecureRandom RANDOM = new SecureRandom();
+    private static final Metadata.Key<String> SHARED = Metadata.Key.of("ticketrail-shared", Metadata.ASCII_STRING_MARSHALLER);
 
     /** Makes the request of an attempt. All but the id and the wait must be the same each time: the server hashes it. */
     interface Maker<Q> {
@@ -28,8 +32,12 @@ final class Exchange<Q extends MessageLite, R> {
     /** The only item of a reply is refused. {@code logged}: by the state machine, which has looked up the request id. */
     record RefusedItem(Refusal refusal, boolean logged) {}
 
-    /** An attempt has had no effect, for a reason that may pass. {@code refusal} is null if no server gave one. */
-    record Setback(@Nullable Refusal refusal, String text) {}
+    /** An attempt has failed, for a reason that may pass. {@code refusal} is null if no server gave one. */
+    record Setback(@Nullable Refusal refusal, String text) {
+        boolean is(Predicate<Refusal> kind) {
+            return refusal != null && kind.test(refusal);
+        }
+    }
 
     /** When a call began, how many of its attempts have failed without effect, and the last refusal and failure of those. */
     record Tries(long began, int failed, @Nullable Refusal refusal, String last) {
@@ -51,7 +59,10 @@ final class Exchange<Q extends MessageLite, R> {
     private boolean repeat;
     private long sentAt;
     private boolean isOfWorker;
-    private boolean repeatsOnlyInDoubt;
+    private int sharedItems;
+    private Predicate<Setback> givesUp = any -> false;
+    private Consumer<Setback> onSetback = any -> {};
+    private boolean isRefusedForGood;
     private @Nullable Setback setback;
     private volatile boolean hasFailed;
 
@@ -73,9 +84,21 @@ final class Exchange<Q extends MessageLite, R> {
         return this;
     }
 
-    /** Gives up after a first attempt that had no effect. */
-    Exchange<Q, R> repeatOnlyInDoubt() {
-        repeatsOnlyInDoubt = true;
+    /** Tells the server that the request stands for so many calls, which a quota counts. */
+    Exchange<Q, R> sharedBy(int items) {
+        sharedItems = items;
+        return this;
+    }
+
+    /** Does not retry after such a setback. */
+    Exchange<Q, R> givingUpAt(Predicate<Setback> kind) {
+        givesUp = kind;
+        return this;
+    }
+
+    /** Reports each setback, before the wait for the next attempt. */
+    Exchange<Q, R> whenSetBack(Consumer<Setback> listener) {
+        onSetback = listener;
         return this;
     }
 
@@ -95,9 +118,14 @@ final class Exchange<Q extends MessageLite, R> {
         return repeat;
     }
 
-    /** The failure that would have been retried but for {@link #repeatOnlyInDoubt}. */
+    /** The failure that would have been retried but for {@link #givingUpAt}. */
     @Nullable Setback setback() {
         return setback;
+    }
+
+    /** Whether an attempt was refused for a reason that does not pass. An earlier one may still be in doubt. */
+    boolean isRefusedForGood() {
+        return isRefusedForGood;
     }
 
     /** When the attempt that was answered was sent. */
@@ -144,6 +172,9 @@ final class Exchange<Q extends MessageLite, R> {
             }
             Routes.Node node = routes.current();
             Metadata headers = routes.headers(node);
+            if (sharedItems > 0) {
+                headers.put(SHARED, Integer.toString(sharedItems));
+            }
             String authorization = headers.get(Routes.AUTHORIZATION);
             Attempt<R> attempt = new Attempt<>(routes, node, method, request, headers, limit);
             if (onSent != null) {
@@ -163,10 +194,7 @@ final class Exchange<Q extends MessageLite, R> {
                 inDoubt &= !refused.logged;
                 repeat &= !refused.logged;
             } else {
-                said = attempt.wasSent() ? Refusal.of(status, attempt.metadata) : null;
-                if (said != null && said.reason().isEmpty() && isOfWorker) {
-                    said = null;
-                }
+                said = attempt.wasSent() ? refusal(request, status, attempt.metadata) : null;
                 reroute(routes, node, attempt, said, limit - hold);
             }
             hasFailed = true;
@@ -180,14 +208,15 @@ final class Exchange<Q extends MessageLite, R> {
                 refusal = mayRenew ? null : said;
                 last = said.text();
                 if (!said.passes() && !mayRenew) {
+                    isRefusedForGood = true;
                     throw failure(main, said, inDoubt && said.leavesDoubt(), last, began);
                 }
                 // The server may have stored the refusal as the outcome of this id.
                 token = repeat ? token : newToken();
             }
-            if (repeatsOnlyInDoubt && !inDoubt) {
-                setback = new Setback(said, last);
-            }
+            Setback latest = new Setback(said, last);
+            onSetback.accept(latest);
+            setback = givesUp.test(latest) ? latest : null;
             long pause = pause(failed, said);
             if (setback != null || pause + lastChance(timeout) >= Time.left(deadline)) {
                 throw failure(main, refusal, inDoubt, last, began);
@@ -198,6 +227,15 @@ final class Exchange<Q extends MessageLite, R> {
             Time.sleep(pause);
         }
         throw failure(main, null, inDoubt, "the thread was interrupted; " + last, began);
+    }
+
+    private @Nullable Refusal refusal(Q request, Status status, Metadata trailers) {
+        Refusal said = Refusal.of(status, trailers);
+        // Of a read or a receive, it is the reply that can be too large.
+        if (said == null && !method.isSafe() && !(request instanceof ReceiveRequest)) {
+            return Refusal.ofSize(status, request.getSerializedSize());
+        }
+        return said != null && said.reason().isEmpty() && isOfWorker ? null : said;
     }
 
     /** How long to wait after so many attempts have failed, the last one with {@code said}. */

@@ -11,13 +11,15 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
 /** Decides when items of one kind go alone, and which share a call. An item is an {@code I}, and its answer an {@code A}. */
 final class Gatherings<I extends MessageLite, A> {
     /** While so many calls to a destination are unanswered, further items gather for the next one. */
     static final int IN_FLIGHT = 4;
-    /** A larger item goes alone. So a full call stays below the server's limit of 4 MiB. */
+    /** A larger item goes alone. */
     static final int ITEM_BYTES = 32 << 10;
     /** An item with less time than this does not gather. */
     private static final long LEAST_TIME = 100 * Time.MILLISECOND;
@@ -30,6 +32,11 @@ final class Gatherings<I extends MessageLite, A> {
     /** Makes a call, within what is left of the client's timeout. */
     interface Sender<Q, R> {
         R send(Q request, Tries earlier);
+    }
+
+    /** The same for an item that goes alone, which it retries. */
+    interface SingleSender<Q, R> {
+        R send(Q request, Tries earlier, Consumer<Setback> listener);
     }
 
     /**
@@ -52,14 +59,14 @@ final class Gatherings<I extends MessageLite, A> {
 
     private final Common common;
     private final int most;
-    private final Sender<I, A> alone;
+    private final SingleSender<I, A> alone;
     private final Sender<List<I>, List<Outcome<A>>> shared;
     private final Outcome<A> notSent = Outcome.noEffect("nothing was sent", null);
     private final Outcome<A> begun = Outcome.unknown("the wait ended after the call had begun");
     private final Object lock = new Object();
     private final Map<String, Gathering> gatherings = new HashMap<>();
 
-    Gatherings(Common common, int most, Sender<I, A> alone, Sender<List<I>, List<Outcome<A>>> shared) {
+    Gatherings(Common common, int most, SingleSender<I, A> alone, Sender<List<I>, List<Outcome<A>>> shared) {
         this.common = common;
         this.most = most;
         this.alone = alone;
@@ -81,11 +88,7 @@ final class Gatherings<I extends MessageLite, A> {
                 waiting = gathering.enter(item, deadline);
             }
             if (waiting == null) {
-                try {
-                    return alone.send(item, tries);
-                } finally {
-                    gathering.callEnded();
-                }
+                return sendInFlight(gathering, item, tries);
             }
             Outcome<A> outcome = waiting.await();
             if (outcome.answer != null) {
@@ -107,7 +110,23 @@ final class Gatherings<I extends MessageLite, A> {
             Time.sleep(pause);
         }
         // After an interrupt, this sends nothing.
-        return alone.send(item, tries);
+        return alone.send(item, tries, setback -> {});
+    }
+
+    /** An item stops counting as in flight once it waits for room: those of other keys need not wait. */
+    private A sendInFlight(Gathering gathering, I item, Tries tries) {
+        AtomicBoolean counts = new AtomicBoolean(true);
+        try {
+            return alone.send(item, tries, setback -> {
+                if (setback.is(Refusal::isAboutRoom) && counts.getAndSet(false)) {
+                    gathering.callEnded();
+                }
+            });
+        } finally {
+            if (counts.get()) {
+                gathering.callEnded();
+            }
+        }
     }
 
     /** Fails an item that has had no effect, unless there is time for another attempt after {@code pause}. */
@@ -143,6 +162,9 @@ final class Gatherings<I extends MessageLite, A> {
                 inFlight++;
                 return null;
             }
+            if (next != null && next.bytes + item.getSerializedSize() > Batches.BYTES) {
+                release();
+            }
             if (next == null) {
                 SharedCall call = new SharedCall(this);
                 try {
@@ -154,6 +176,7 @@ final class Gatherings<I extends MessageLite, A> {
             }
             Waiting waiting = new Waiting(next, item, deadline);
             next.waiting.add(waiting);
+            next.bytes += item.getSerializedSize();
             if (next.waiting.size() == most) {
                 release();
             }
@@ -187,6 +210,7 @@ final class Gatherings<I extends MessageLite, A> {
         private final CountDownLatch ended = new CountDownLatch(1);
         /** The items whose callers have not left. */
         private final List<Waiting> waiting = new ArrayList<>();
+        private int bytes;
         /** Set while the call is in flight. */
         private @Nullable Thread thread;
 

@@ -86,7 +86,8 @@ record Hooks(List<Hook> all) {
             if (index == all.size()) {
                 return withAck(work.apply(task), task);
             }
-            Object result = Returned.finished(all.get(index).handle(task, () -> Output.encoded(handle(index + 1, task, work))));
+            Object result =
+                    Returned.finished(task, all.get(index).handle(task, () -> Output.encoded(handle(index + 1, task, work))));
             Verdict own = withAck(Verdict.returned(result, task), task);
             return result instanceof Output output && output.encoded != null ? output.encoded.and(own.commit()) : own;
         } catch (Throwable thrown) {

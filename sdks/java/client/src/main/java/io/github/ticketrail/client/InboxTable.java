@@ -169,7 +169,14 @@ record InboxTable(Connection connection, Duration lockWait, Flushable pending, A
 
     /** Runs a handler, and makes sure that it leaves the transaction open. */
     @Nullable Object guarded(Task task, Callable<@Nullable Object> handler) throws Exception {
-        task.hideEarlierProgress();
+        try (StatementCanceller statements = new StatementCanceller(connection, task)) {
+            task.cancellation.include(statements);
+            task.hideEarlierProgress();
+            return withGuard(handler);
+        }
+    }
+
+    private @Nullable Object withGuard(Callable<@Nullable Object> handler) throws Exception {
         guard(OPEN_GUARD + "; " + SAVE_SETTINGS);
         Object result;
         try {

@@ -15,9 +15,17 @@ final class Job {
     private static final long REPORT_EVERY = Time.SECOND;
     /** How long the lease of a step lasts at most once its saga is being undone, or its window is over. */
     private static final long LAST_MINUTE = 60 * Time.SECOND;
+    /** How long a handler may keep its lease past its timeout without a warning. */
+    private static final long WARN_AFTER = Time.SECOND;
 
     final Task task;
+    /** Written by the handler's thread. */
+    volatile boolean isRunning;
     private volatile @Nullable Verdict verdict;
+    /** The verdict of a timeout, which stands whatever the handler returns. */
+    private @Nullable Verdict timeout;
+    private long warnAt;
+    private boolean hasWarned;
     private boolean concluded;
     private long leaseEnds;
     private long third;
@@ -40,13 +48,39 @@ final class Job {
         return delivery.getLimited() && !delivery.getOwnLimitsOnly();
     }
 
+    /** Whether a limit counts the lease, which must then last as long as the work. */
+    static boolean isCounted(Delivery delivery) {
+        return delivery.hasLeaseCounted() ? delivery.getLeaseCounted() : delivery.getLimited();
+    }
+
+    /** Whether the message must not be settled until its handler returns. */
+    synchronized boolean keepsLease() {
+        return isRunning && !concluded && isCounted(task.delivery);
+    }
+
+    synchronized boolean hasTimedOut() {
+        return timeout != null;
+    }
+
+    synchronized void timeOut(Verdict failure) {
+        timeout = failure;
+        warnAt = System.nanoTime() + WARN_AFTER;
+    }
+
+    /** Returns true once, if the lease is still kept a while after the timeout. */
+    synchronized boolean takeWarning() {
+        boolean isDue = timeout != null && !hasWarned && Time.isOver(warnAt) && keepsLease();
+        hasWarned |= isDue;
+        return isDue;
+    }
+
     /** Returns true for the first caller only: a message has one verdict. Null: there is nothing to send. */
     synchronized boolean conclude(@Nullable Verdict first) {
         if (concluded) {
             return false;
         }
         concluded = true;
-        verdict = first;
+        verdict = timeout == null ? first : timeout;
         return true;
     }
 

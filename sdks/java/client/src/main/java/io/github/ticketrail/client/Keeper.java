@@ -23,16 +23,19 @@ final class Keeper implements Runnable {
     private final Slots slots;
     private final Settler settler;
     private final Executor background;
+    private final Runnable afterTick;
     private final Consumer<Throwable> failed;
     private final @Nullable Duration lease;
 
     private record Due(Job job, Extension extension) {}
 
-    Keeper(Calls calls, Slots slots, Settler settler, Executor background, @Nullable Duration lease, Consumer<Throwable> failed) {
+    Keeper(Calls calls, Slots slots, Settler settler, Executor background, @Nullable Duration lease, Runnable afterTick,
+            Consumer<Throwable> failed) {
         this.calls = calls;
         this.slots = slots;
         this.settler = settler;
         this.background = background;
+        this.afterTick = afterTick;
         this.failed = failed;
         this.lease = lease;
     }
@@ -43,6 +46,7 @@ final class Keeper implements Runnable {
         while (Time.sleep(TICK)) {
             try {
                 tick();
+                afterTick.run();
             } catch (RuntimeException | Error error) {
                 failed.accept(error);
             }
@@ -52,24 +56,22 @@ final class Keeper implements Runnable {
     private void tick() {
         List<Due> due = new ArrayList<>();
         for (Job job : slots.unsettled()) {
-            TaskException overdue = job.task.cancellation.overdue();
+            TaskException overdue = job.hasTimedOut() ? null : job.task.cancellation.overdue();
             if (overdue != null) {
                 timeOut(job, overdue);
             } else if (job.isLeaseOver()) {
                 job.task.cancellation.cancel();
+            }
+            if (job.takeWarning()) {
+                String text = "a handler of " + job.task.queue() + " has not stopped, and keeps its lease until it returns";
+                Log.LOG.log(Level.WARNING, Log.withIds(text + ", because a limit counts it", job.task));
             }
             Extension.Builder extension = job.takeExtension();
             if (extension != null) {
                 due.add(new Due(job, (lease == null ? extension : extension.setLease(Wire.duration(lease))).build()));
             }
         }
-        for (int from = 0; from < due.size(); from += Settler.BATCH) {
-            List<Due> batch = due.subList(from, Math.min(from + Settler.BATCH, due.size()));
-            background.execute(() -> extend(batch));
-        }
-        if (slots.areAll(Cancellation::isHung)) {
-            throw new IllegalStateException("expected handlers that end at their timeout, but all of them hang");
-        }
+        Batches.of(due, Due::extension).forEach(batch -> background.execute(() -> extend(batch)));
     }
 
     private void timeOut(Job job, TaskException failure) {
@@ -78,17 +80,27 @@ final class Keeper implements Runnable {
             hangsAt = StackTraces.of("the handler at its timeout", job.task.cancellation.frames());
             Log.LOG.log(Level.WARNING, Log.withIds("a handler of " + job.task.queue() + " is past its timeout", job.task));
         }
-        settler.conclude(job, Verdict.failed(failure, hangsAt));
+        Verdict verdict = Verdict.failed(failure, hangsAt);
+        job.timeOut(verdict);
+        if (!job.keepsLease()) {
+            settler.conclude(job, verdict);
+        }
         job.task.cancellation.cancel();
     }
 
     private void extend(List<Due> batch) {
         // A repeat may get the answer of the first attempt, so the lease counts from that.
         long since = System.nanoTime();
+        var exchange = calls.extending(batch.stream().map(Due::extension).toList())
+                .givingUpAt(setback -> batch.size() > 1 && setback.is(Refusal::mayBeOfOneItem));
         ExtendResponse reply;
         try {
-            reply = calls.extending(batch.stream().map(Due::extension).toList()).run(TIMEOUT, 0);
+            reply = exchange.run(TIMEOUT, 0);
         } catch (TicketrailException error) {
+            if (batch.size() > 1 && (exchange.setback() != null || exchange.isRefusedForGood())) {
+                Batches.halves(batch).forEach(half -> background.execute(() -> extend(half)));
+                return;
+            }
             Log.LOG.log(error instanceof RefusedException ? Level.WARNING : Level.DEBUG, "leases are not extended yet", error);
             batch.forEach(due -> due.job.extensionEnded(due.extension, false));
             return;

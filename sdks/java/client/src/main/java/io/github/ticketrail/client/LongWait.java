@@ -1,5 +1,6 @@
 package io.github.ticketrail.client;
 
+import io.github.ticketrail.client.internal.Hosting;
 import java.time.Duration;
 import java.util.Optional;
 import java.util.function.LongFunction;
@@ -15,6 +16,7 @@ final class LongWait {
 
     /** Calls {@code look} with the time for which the server may hold it, until it finds something or the time is over. */
     static <T> Optional<T> until(String what, Duration timeout, LongFunction<Optional<T>> look) {
+        Optional.ofNullable(Hosting.BEFORE_AWAIT.get()).ifPresent(Runnable::run);
         long until = System.nanoTime() + Time.nanos(timeout);
         for (long pause = FIRST_PAUSE; ; pause = Math.min(pause * 3 / 2, LONGEST_PAUSE)) {
             long asked = System.nanoTime();

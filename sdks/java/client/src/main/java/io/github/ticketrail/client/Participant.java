@@ -19,7 +19,7 @@ import org.jspecify.annotations.Nullable;
  *         .run();
  * }</pre>
  *
- * <p>It serves at most 16 queues.
+ * <p>It serves at most 16 queues: undos first, then later steps before earlier ones, and none starves.
  */
 public final class Participant extends WorkerBuilder<Participant> {
     private record Place(String queue, boolean undo) {}
@@ -118,6 +118,17 @@ public final class Participant extends WorkerBuilder<Participant> {
     @Override
     @Nullable Runnable upkeep() {
         return inbox instanceof PostgresInbox postgres ? postgres::keepPruningSagas : null;
+    }
+
+    @Override
+    @Nullable Transactions transactions() {
+        boolean areAllInOne = steps.values().stream().allMatch(Contract.InTransaction.class::isInstance);
+        return areAllInOne && inbox instanceof PostgresInbox postgres ? postgres.transactions : null;
+    }
+
+    @Override
+    QueueOrder order() {
+        return new QueueOrder.OfParticipant(queues, queue -> steps.containsKey(new Place(queue, false)));
     }
 
     @Override

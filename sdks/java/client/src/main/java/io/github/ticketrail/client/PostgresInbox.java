@@ -16,7 +16,7 @@ import javax.sql.DataSource;
  * serialization failure, the transaction and its handler run again, up to 20 times within the timeout.
  */
 public final class PostgresInbox extends Inbox {
-    private final Transactions transactions;
+    final Transactions transactions;
     private final Pruning pruning = new Pruning();
     private volatile Duration keepMarkers = Duration.ofDays(30);
 

@@ -15,6 +15,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
+import java.util.regex.Pattern;
 import org.jspecify.annotations.Nullable;
 
 /** What a server says when it does not carry out a request or one of its items. */
@@ -26,6 +27,9 @@ record Refusal(Status.Code code, String reason, String text, Map<String, String>
     /** These say nothing of an earlier attempt: they come before the request id is looked up, or it is forgotten. */
     private static final Set<String> BLIND =
             Set.of("", "UNAUTHENTICATED", "PERMISSION_DENIED", "QUOTA", "REQUEST_ID_OLD", "REQUEST_ID_REUSED");
+    /** The client's own limit is that of a reply, so the request has taken effect. */
+    private static final Pattern TOO_LARGE =
+            Pattern.compile("(?i)too large|larger than max|exceeds maximum size (?!" + Routes.MESSAGE_BYTES + ")");
 
     static Refusal of(ItemError error) {
         Duration retryAfter = error.hasRetryAfter() ? Duration.ofNanos(Wire.nanos(error.getRetryAfter())) : null;
@@ -45,6 +49,17 @@ record Refusal(Status.Code code, String reason, String text, Map<String, String>
             default -> false;
         };
         return certain && status.getCause() == null ? said : null;
+    }
+
+    /** Reads a call that a proxy or a gRPC library has refused for its size; otherwise null. Only their texts say so. */
+    static @Nullable Refusal ofSize(Status status, int bytes) {
+        String said = Objects.toString(status.getDescription(), "").split("\n", 2)[0];
+        boolean isLimit = status.getCode() == Status.Code.RESOURCE_EXHAUSTED || status.getCode() == Status.Code.OUT_OF_RANGE;
+        if (!said.startsWith("HTTP status code 413") && !(isLimit && TOO_LARGE.matcher(said).find())) {
+            return null;
+        }
+        String text = "expected a request that the server and its proxies accept, but one of " + bytes + " bytes is too large: " + said;
+        return new Refusal(Status.Code.OUT_OF_RANGE, "INVALID", text, Map.of(), null);
     }
 
     /** Reads google.rpc.Status with its ErrorInfo and RetryInfo. Their generated classes exist only for the full runtime. */
@@ -100,6 +115,15 @@ record Refusal(Status.Code code, String reason, String text, Map<String, String>
         return reason.equals("UNAUTHENTICATED") || reason.equals("PERMISSION_DENIED");
     }
 
+    boolean isAboutRoom() {
+        return reason.equals("QUEUE_FULL") || reason.equals("TOPIC_FULL");
+    }
+
+    /** Whether one settlement or extension can bring this refusal, which may pass, on its whole request. */
+    boolean mayBeOfOneItem() {
+        return reason.equals("UPGRADING") || reason.equals("DISK_LOW") || reason.equals("PERMISSION_DENIED");
+    }
+
     boolean isWrongCluster() {
         return reason.equals("WRONG_CLUSTER");
     }
@@ -121,9 +145,9 @@ record Refusal(Status.Code code, String reason, String text, Map<String, String>
         };
     }
 
-    /** Whether an earlier attempt that is in doubt stays so. */
+    /** Whether an earlier attempt that is in doubt stays so. One that is too large here may have taken another route. */
     boolean leavesDoubt() {
-        return passes() || isNotServing() || BLIND.contains(reason);
+        return passes() || isNotServing() || BLIND.contains(reason) || (code == Status.Code.OUT_OF_RANGE && reason.equals("INVALID"));
     }
 
     RefusedException exception() {

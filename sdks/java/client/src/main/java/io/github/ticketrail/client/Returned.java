@@ -27,28 +27,29 @@ final class Returned {
     private Returned() {}
 
     /** Finishes the work that a handler has left in its result. An exception that it has returned is thrown. */
-    static @Nullable Object finished(@Nullable Object value) throws InterruptedException, ExecutionException {
+    static @Nullable Object finished(Task task, @Nullable Object value) throws InterruptedException, ExecutionException {
         if (value instanceof Throwable error) {
             throw TaskException.of(error);
         } else if (value instanceof CompletionStage<?> stage) {
             // Some stages are futures that refuse get().
             CompletableFuture<@Nullable Object> future = new CompletableFuture<>();
             stage.whenComplete((result, error) -> future.complete(error == null ? result : error));
-            return finished(future.get());
+            // An interrupt would end only the wait, and not the work that a limit counts.
+            return finished(task, Job.isCounted(task.delivery) ? future.join() : future.get());
         } else if (value instanceof Future<?> future) {
-            return finished(await(future));
+            return finished(task, await(future));
         } else if (value instanceof BaseStream<?, ?> stream) {
             try (stream) {
-                return finished(stream.iterator());
+                return finished(task, stream.iterator());
             }
         } else if (value instanceof Iterator<?> iterator) {
             List<@Nullable Object> items = new ArrayList<>();
             while (iterator.hasNext()) {
-                items.add(finished(iterator.next()));
+                items.add(finished(task, iterator.next()));
             }
             return items;
         } else if (value instanceof Output output && output.value != null) {
-            Output done = Output.of(finished(output.value));
+            Output done = Output.of(finished(task, output.value));
             return output.commit == null ? done : done.with(output.commit);
         }
         return value;

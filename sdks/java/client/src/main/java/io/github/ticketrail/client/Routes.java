@@ -141,6 +141,10 @@ final class Routes {
         return nodes.computeIfAbsent(address, absent -> connect(absent, null));
     }
 
+    synchronized boolean isClosed() {
+        return closed;
+    }
+
     static IllegalStateException closedError() {
         return new IllegalStateException("expected an open client, but it is closed");
     }

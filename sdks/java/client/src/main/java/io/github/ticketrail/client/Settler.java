@@ -10,18 +10,20 @@ import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.Executor;
 import java.util.concurrent.LinkedBlockingQueue;
-import java.util.function.Supplier;
+import java.util.concurrent.atomic.AtomicLong;
 
 /** Sends a worker's verdicts: in batches, and each until it is answered or the worker has ended. */
 final class Settler implements Runnable {
-    static final int BATCH = 1_000;
-    private static final int BATCH_BYTES = 1 << 20;
     private static final long RETRY_DELAY = 100 * Time.MILLISECOND;
+    /** A call that has failed for so long is worth a warning, and there is at most one in each period. */
+    private static final long WARN_AFTER = 2 * Time.SECOND;
+    private static final long WARN_EVERY = 10 * Time.SECOND;
 
     private final Calls calls;
     private final Slots slots;
     private final Executor background;
     private final BlockingQueue<Job> waiting = new LinkedBlockingQueue<>();
+    private final AtomicLong warnAt = new AtomicLong(System.nanoTime());
 
     Settler(Calls calls, Slots slots, Executor background) {
         this.calls = calls;
@@ -30,15 +32,16 @@ final class Settler implements Runnable {
     }
 
     /** Settles a message, unless it has a verdict already. */
-    void conclude(Job job, Verdict verdict) {
-        if (!job.conclude(verdict)) {
+    void conclude(Job job, Verdict result) {
+        if (!job.conclude(result)) {
             return;
         }
+        Verdict verdict = job.verdict();
         if (verdict.commit() != null) {
             background.execute(() -> commit(job, verdict.commit()));
         } else if (verdict.settlement().getReject().getNoEffect()) {
             // An older cluster refuses the whole request for it.
-            background.execute(() -> settle(List.of(job)));
+            background.execute(() -> settle(List.of(job), true));
         } else {
             waiting.add(job);
         }
@@ -49,33 +52,30 @@ final class Settler implements Runnable {
     public void run() {
         try {
             while (true) {
-                List<Job> batch = new ArrayList<>();
-                int bytes = 0;
-                Job job = waiting.take();
-                while (job != null) {
-                    batch.add(job);
-                    bytes += job.verdict().settlement().getSerializedSize();
-                    job = batch.size() < BATCH && bytes < BATCH_BYTES ? waiting.poll() : null;
-                }
-                settle(batch);
+                List<Job> jobs = new ArrayList<>(List.of(waiting.take()));
+                waiting.drainTo(jobs);
+                Batches.of(jobs, Job::settlement).forEach(batch -> settle(batch, false));
             }
         } catch (InterruptedException ended) {
             Thread.currentThread().interrupt();
         }
     }
 
-    private void settle(List<Job> jobs) {
-        var exchange = calls.settling(jobs.stream().map(Job::settlement).toList());
+    /** {@code isApart}: it is one job on a thread of its own, so it delays no other while it waits for a refusal to pass. */
+    private void settle(List<Job> jobs, boolean isApart) {
+        var exchange = calls.settling(jobs.stream().map(Job::settlement).toList())
+                .givingUpAt(setback -> !isApart && setback.is(Refusal::mayBeOfOneItem));
         SettleResponse reply;
         try {
-            reply = persist(() -> exchange.run(calls.timeout, 0));
+            reply = persist(exchange, () -> {});
         } catch (TicketrailException error) {
-            if (jobs.size() == 1) {
-                refused(jobs.get(0), error.reason(), error.getMessage());
-            } else {
+            if (jobs.size() > 1) {
                 // One of them may be at fault.
-                background.execute(() -> settle(jobs.subList(0, jobs.size() / 2)));
-                background.execute(() -> settle(jobs.subList(jobs.size() / 2, jobs.size())));
+                Batches.halves(jobs).forEach(half -> background.execute(() -> settle(half, half.size() == 1)));
+            } else if (exchange.setback() != null) {
+                background.execute(() -> settle(jobs, true));
+            } else {
+                refused(jobs.get(0), error.reason(), error.getMessage());
             }
             return;
         }
@@ -94,10 +94,7 @@ final class Settler implements Runnable {
     private void commit(Job job, CommitRequest parts) {
         var exchange = calls.committing(parts.toBuilder().addSettle(job.settlement()).build()).ofWorker();
         try {
-            persist(() -> {
-                calls.checkFormat(parts);
-                return exchange.run(calls.timeout, 0);
-            });
+            persist(exchange, () -> calls.checkFormat(parts));
             slots.settled(List.of(job));
         } catch (TicketrailException error) {
             if (error.reason().equals("LEASE_LOST")) {
@@ -122,15 +119,29 @@ final class Settler implements Runnable {
      * Goes on until there is an answer. The cluster's lease clock stands still while it has no leader, so only it can say that a
      * verdict is too late. None takes effect twice: the first ends the lease.
      */
-    private static <R> R persist(Supplier<R> call) {
+    private <R> R persist(Exchange<?, R> exchange, Runnable check) {
+        long quietUntil = System.nanoTime() + WARN_AFTER;
+        exchange.whenSetBack(setback -> {
+            if (Time.isOver(quietUntil) && !Thread.currentThread().isInterrupted()) {
+                warn(setback.text());
+            }
+        });
         while (true) {
             try {
-                return call.get();
+                check.run();
+                return exchange.run(calls.timeout, 0);
             } catch (UnavailableException | UnknownOutcomeException error) {
-                if (error.reason().equals("UPGRADING") || !Time.sleep(RETRY_DELAY)) {
+                if (exchange.setback() != null || error.reason().equals("UPGRADING") || !Time.sleep(RETRY_DELAY)) {
                     throw error;
                 }
             }
+        }
+    }
+
+    private void warn(String cause) {
+        long due = warnAt.get();
+        if (Time.isOver(due) && warnAt.compareAndSet(due, System.nanoTime() + WARN_EVERY)) {
+            Log.LOG.log(Level.WARNING, "the worker cannot settle its messages, and keeps trying: " + cause);
         }
     }
 
@@ -143,7 +154,11 @@ final class Settler implements Runnable {
             waiting.add(job);
         } else if (reason.equals("UPGRADING") && sent.getReject().getNoEffect()) {
             instead(job, TaskException.permanent(sent.getReject().getCode(), sent.getReject().getText()));
+        } else if (reason.equals("UPGRADING") && sent.getUnavailable().hasDelay()) {
+            job.revise(new Verdict(sent.toBuilder().setUnavailable(sent.getUnavailable().toBuilder().clearDelay()).build(), null));
+            waiting.add(job);
         } else if (!reason.equals("LEASE_LOST") && (sent.hasAck() || sent.hasUnavailable())) {
+            Log.LOG.log(Level.WARNING, job.task.id() + " is not settled as its handler said, and is retried: " + text);
             // This puts the reason into the message's history, which the end of its lease would not.
             instead(job, TaskException.retry(reason, text));
         } else {

@@ -107,7 +107,8 @@ final class Sharing {
     /** Makes one attempt, and repeats it only while its outcome is unknown. Returns an outcome for each of {@code count} items. */
     private <Q extends MessageLite, R, T, A> List<Outcome<A>> call(Exchange<Q, R> exchange, int count, Tries tries,
             Predicate<R> settlesDoubt, Function<R, List<T>> results, Function<T, Outcome<A>> read) {
-        exchange.repeatOnlyInDoubt().withOneItem(reply -> exchange.isInDoubt() && !settlesDoubt.test(reply) ? noRoom() : null);
+        exchange.sharedBy(count).givingUpAt(setback -> !exchange.isInDoubt())
+                .withOneItem(reply -> exchange.isInDoubt() && !settlesDoubt.test(reply) ? noRoom() : null);
         Outcome<A> ofAll;
         try {
             List<T> all = results.apply(exchange.resume(calls.timeout, tries));
@@ -117,7 +118,12 @@ final class Sharing {
             ofAll = Outcome.unknown("expected " + count + " results, but got " + all.size());
         } catch (TicketrailException error) {
             String text = error.getMessage();
-            ofAll = exchange.isInDoubt() ? Outcome.unknown(text) : Outcome.noEffect(text, exchange.setback());
+            // What is invalid now was invalid in each earlier attempt too.
+            boolean isUnknown = exchange.isInDoubt() && !error.reason().equals("INVALID");
+            Exchange.Setback setback = exchange.setback();
+            // Some of the items may have room, so each goes alone.
+            boolean isFull = setback != null && setback.is(Refusal::isAboutRoom);
+            ofAll = isUnknown ? Outcome.unknown(text) : Outcome.noEffect(text, isFull ? null : setback);
         } catch (RuntimeException error) {
             ofAll = Outcome.unknown(error.toString());
         }

@@ -40,8 +40,13 @@ final class Slots {
         return await(running::isEmpty, nanos);
     }
 
+    synchronized boolean hasRunning() {
+        return !running.isEmpty();
+    }
+
+    /** It does not wait for the messages whose handlers keep their leases. */
     synchronized boolean awaitSettled(long nanos) {
-        return await(unsettled::isEmpty, nanos);
+        return await(() -> unsettled.stream().allMatch(Job::keepsLease), nanos);
     }
 
     private boolean await(BooleanSupplier condition, long nanos) {

@@ -6,6 +6,7 @@ import io.github.ticketrail.v1.EventHeader;
 import java.time.Instant;
 import java.util.Map;
 import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
 
 /** What a handler gets beside the decoded body: the message, its counters, and whether to stop. */
@@ -19,6 +20,8 @@ public final class Task {
     final Wire wire;
     /** The UUID of the outbox's row that has sent the message to this queue. */
     final @Nullable String outboxRow;
+    /** Completes when the handler holds no database connection any more. */
+    final CompletableFuture<@Nullable Void> connectionFreed = new CompletableFuture<>();
     /** What tells the keys of this saga from those of an earlier one with its id. {@link Owner} sets it. */
     volatile String keySuffix = "";
     /** The last progress of this attempt; empty if there is none. */

@@ -71,6 +71,19 @@ public final class TaskException extends RuntimeException {
         return new TaskException(Kind.UNAVAILABLE, "", text, dependency, null);
     }
 
+    /**
+     * As {@link #unavailable(String)}, but the message is held for {@code delay}, as from {@code Retry-After}; at most 366 days. In a
+     * queue with keys, so are the other messages of its key.
+     */
+    public static TaskException unavailable(String text, Duration delay) {
+        return unavailable("", text, delay);
+    }
+
+    /** As {@link #unavailable(String, Duration)}, for one of several dependencies of the queue. */
+    public static TaskException unavailable(String dependency, String text, Duration delay) {
+        return new TaskException(Kind.UNAVAILABLE, "", text, dependency, delay);
+    }
+
     /** Sets the cause, for the log and the message's history, and returns this exception. */
     public TaskException because(Throwable cause) {
         initCause(cause);

@@ -78,7 +78,7 @@ record Verdict(Settlement settlement, @Nullable CommitRequest commit) {
             case RETRY -> {
                 Retry.Builder retry = Retry.newBuilder().setCode(code).setText(text).setStackTrace(stackTrace);
                 if (error.delay != null) {
-                    retry.setDelay(Wire.duration(error.delay.compareTo(LONGEST_DELAY) > 0 ? LONGEST_DELAY : error.delay));
+                    retry.setDelay(clamped(error.delay));
                 }
                 settlement.setRetry(retry);
             }
@@ -87,9 +87,16 @@ record Verdict(Settlement settlement, @Nullable CommitRequest commit) {
                     .setText(text)
                     .setStackTrace(stackTrace)
                     .setNoEffect(error.kind == TaskException.Kind.NO_EFFECT));
-            case UNAVAILABLE -> settlement.setUnavailable(Unavailable.newBuilder().setDependency(error.dependency).setText(text));
+            case UNAVAILABLE -> {
+                Unavailable.Builder unavailable = Unavailable.newBuilder().setDependency(error.dependency).setText(text);
+                settlement.setUnavailable(error.delay == null ? unavailable : unavailable.setDelay(clamped(error.delay)));
+            }
         }
         return new Verdict(settlement.build(), null);
+    }
+
+    private static com.google.protobuf.Duration clamped(Duration delay) {
+        return Wire.duration(delay.compareTo(LONGEST_DELAY) > 0 ? LONGEST_DELAY : delay);
     }
 
     /** The settlement with the handler's last progress. An ack has no use for it. */

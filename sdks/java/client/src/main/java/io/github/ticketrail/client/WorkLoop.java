@@ -11,15 +11,10 @@ import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ExecutorService;
-import java.util.concurrent.SynchronousQueue;
-import java.util.concurrent.ThreadFactory;
-import java.util.concurrent.ThreadPoolExecutor;
-import java.util.concurrent.TimeUnit;
-import java.util.concurrent.atomic.AtomicBoolean;
-import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
@@ -31,6 +26,8 @@ final class WorkLoop {
     static final long RETRY_DELAY = 200 * Time.MILLISECOND;
     /** How long a slot rests after its handler found something unavailable, if no breaker slows the worker down. */
     private static final long REST = Time.SECOND;
+    /** After so many unavailable results in a row, more than one key is down. */
+    private static final int ALL_DOWN = 20;
     /** The times of a stop: for the last receive, for handlers that were told to stop, and for the last settlements. */
     private static final long LAST_RECEIVE = 2 * Time.SECOND;
     private static final long GRACE = Time.SECOND;
@@ -39,34 +36,36 @@ final class WorkLoop {
     private final Calls calls;
     private final Wire wire;
     private final List<String> queues;
+    private final QueueOrder order;
     private final Function<Task, Verdict> work;
-    private final @Nullable Runnable upkeep;
+    private final @Nullable FutureTask<?> upkeep;
     private final ReceiveRequest.Builder request = ReceiveRequest.newBuilder();
     private final long drain;
     private final Slots slots;
     private final Settler settler;
     private final Keeper keeper;
-    private final ExecutorService background = pool(daemons("ticketrail-keeper-"));
-    private final ThreadFactory threads;
-    /** Null if each message has a new thread. */
-    private final @Nullable ExecutorService handlers;
-    private final ConcurrentLinkedQueue<Job> waiting = new ConcurrentLinkedQueue<>();
-    private final AtomicBoolean isWaking = new AtomicBoolean();
+    private final ExecutorService background = Threads.pool(Threads.daemons("ticketrail-keeper-"));
+    private final HandlerThreads handlers;
+    private final @Nullable ConnectionShare connections;
+    private final AtomicLong unavailableInARow = new AtomicLong();
     private final CompletableFuture<Long> stoppedAt = new CompletableFuture<>();
     /** The thread that a stop interrupts, while it receives. */
     private @Nullable Thread receiver;
     private volatile @Nullable Exchange<ReceiveRequest, ReceiveResponse> open;
     private volatile @Nullable Throwable failure;
     private volatile boolean hasSentReceive;
+    private volatile boolean hasHung;
 
     WorkLoop(WorkerBuilder<?> options) {
         calls = options.client.calls;
         wire = options.client.wire;
         work = options.work();
-        upkeep = options.upkeep();
+        Runnable chore = options.upkeep();
+        upkeep = chore == null ? null : new FutureTask<>(watched(chore), null);
         queues = List.copyOf(options.queues);
         Settings.within("a number of queues", queues.size(), 1, QUEUES);
-        request.setNamespace(wire.namespace).setQueue(queues.get(0)).addAllMoreQueues(queues.subList(1, queues.size()));
+        order = options.order();
+        request.setNamespace(wire.namespace);
         request.setWorker(Wire.code(options.name == null ? host() + ":" + ProcessHandle.current().pid() : options.name));
         if (options.lease != null) {
             request.setLease(Wire.duration(options.lease));
@@ -75,9 +74,9 @@ final class WorkLoop {
         slots = new Slots(options.concurrency);
         Executor watching = task -> background.execute(watched(task));
         settler = new Settler(calls, slots, watching);
-        keeper = new Keeper(calls, slots, settler, watching, options.lease, this::fail);
-        threads = options.threads == null ? daemons("ticketrail-" + queues.get(0) + "-") : options.threads;
-        handlers = options.reuseThreads ? pool(threads) : null;
+        keeper = new Keeper(calls, slots, settler, watching, options.lease, this::watchHandlers, this::fail);
+        handlers = new HandlerThreads(options, this::handle, this::watched);
+        connections = options.connections == null ? null : new ConnectionShare(options.connections);
     }
 
     /** Makes test servers wait for the first receive, which asks for all the queues. */
@@ -97,7 +96,7 @@ final class WorkLoop {
             background.execute(watched(settler));
             background.execute(watched(keeper));
             if (upkeep != null) {
-                background.execute(watched(upkeep));
+                background.execute(upkeep);
             }
             receive();
             stop();
@@ -135,6 +134,22 @@ final class WorkLoop {
         }
     }
 
+    private void watchHandlers() {
+        handlers.tick();
+        if (!isStopping() && slots.areAll(Cancellation::isHung)) {
+            hasHung = true;
+            fail(new IllegalStateException("expected handlers that end at their timeout, but all of them hang"));
+        }
+    }
+
+    boolean hasHung() {
+        return hasHung;
+    }
+
+    boolean hasRunningHandlers() {
+        return slots.hasRunning();
+    }
+
     Worker.State state() {
         Exchange<ReceiveRequest, ReceiveResponse> receive = open;
         if (isStopping()) {
@@ -162,8 +177,7 @@ final class WorkLoop {
         try {
             while (!isStopping() && failure == null && !Thread.currentThread().isInterrupted()) {
                 if (open == null) {
-                    int room = slots.awaitRoom();
-                    open = room == 0 ? null : calls.receiving(request.setMaxMessages(room).build()).whenSent(this::receiveSent);
+                    open = nextReceive();
                 } else if (poll(open)) {
                     open = null;
                 }
@@ -171,7 +185,21 @@ final class WorkLoop {
         } finally {
             interruptible(null);
             Thread.interrupted();
+            if (connections != null) {
+                connections.releaseUnused();
+            }
         }
+    }
+
+    /** Waits until a handler could begin. Null after an interrupt. */
+    private @Nullable Exchange<ReceiveRequest, ReceiveResponse> nextReceive() {
+        int room = connections == null ? slots.awaitRoom() : connections.reserve(slots.awaitRoom());
+        if (room == 0) {
+            return null;
+        }
+        List<String> names = order.next();
+        request.setQueue(names.get(0)).clearMoreQueues().addAllMoreQueues(names.subList(1, names.size()));
+        return calls.receiving(request.setMaxMessages(room).build()).whenSent(this::receiveSent);
     }
 
     private synchronized void interruptible(@Nullable Thread thread) {
@@ -181,7 +209,8 @@ final class WorkLoop {
     /** Returns whether there was an answer. If not, the receive is repeated under its id: it may have leased messages. */
     private boolean poll(Exchange<ReceiveRequest, ReceiveResponse> receive) {
         try {
-            admit(receive.run(calls.timeout, RECEIVE_WAIT), receive.sentAt());
+            long wait = connections != null && connections.hasReserved() ? 0 : RECEIVE_WAIT;
+            admit(receive.run(calls.timeout, wait), receive.sentAt());
             return true;
         } catch (TicketrailException error) {
             if (error instanceof RefusedException refused && refused.retryAfter().isEmpty()) {
@@ -205,34 +234,22 @@ final class WorkLoop {
         long since = sentAt + Wire.nanos(reply.getWaited());
         List<Job> jobs = reply.getDeliveriesList().stream().map(delivery -> new Job(delivery, wire, since)).toList();
         slots.admit(jobs);
-        if (handlers == null) {
-            jobs.forEach(job -> threads.newThread(watched(() -> handle(job))).start());
-        } else {
-            waiting.addAll(jobs);
-            wakeHandler(handlers);
-        }
+        reply.getDeliveriesList().forEach(order::received);
+        handlers.start(connections == null || isStopping() ? jobs : connections.assign(jobs, this::giveBack));
     }
 
-    /**
-     * Wakes one more thread if messages wait and none is on its way. Each does the same before it runs a handler. So handlers
-     * that block get a thread each, and a batch of quick ones costs few wake-ups.
-     */
-    private void wakeHandler(Executor pool) {
-        if (!waiting.isEmpty() && isWaking.compareAndSet(false, true)) {
-            pool.execute(watched(() -> {
-                isWaking.set(false);
-                for (Job job = waiting.poll(); job != null; job = waiting.poll()) {
-                    wakeHandler(pool);
-                    handle(job);
-                }
-            }));
-        }
+    private void giveBack(Job job) {
+        settler.conclude(job, Verdict.RELEASE);
+        slots.returned(job);
     }
 
     private void handle(Job job) {
+        job.isRunning = true;
         try {
             conclude(job);
         } finally {
+            job.isRunning = false;
+            job.task.connectionFreed.complete(null);
             slots.returned(job);
         }
     }
@@ -244,19 +261,26 @@ final class WorkLoop {
             return;
         }
         try {
-            settler.conclude(job, wire.hooks.handle(task, work));
+            settle(job, wire.hooks.handle(task, work));
         } catch (Throwable thrown) {
             if (task.isStopRequested()) {
-                settler.conclude(job, Verdict.RELEASE);
+                settle(job, Verdict.RELEASE);
                 return;
             }
             TaskException error = TaskException.of(thrown);
-            settler.conclude(job, Verdict.failed(error, error.trace()));
+            long inARow = settle(job, Verdict.failed(error, error.trace()));
             Log.failure(task, error);
-            if (error.kind == TaskException.Kind.UNAVAILABLE && !Job.hasDependency(task.delivery)) {
+            if (inARow >= (task.delivery.getHoldsKey() ? ALL_DOWN : 1) && !Job.hasDependency(task.delivery)) {
+                task.connectionFreed.complete(null);
                 rest();
             }
         }
+    }
+
+    /** Returns how many results in a row have been unavailable, with this one. */
+    private long settle(Job job, Verdict verdict) {
+        settler.conclude(job, verdict);
+        return unavailableInARow.updateAndGet(before -> verdict.settlement().hasUnavailable() ? before + 1 : 0);
     }
 
     private void rest() {
@@ -289,30 +313,41 @@ final class WorkLoop {
         if (!slots.areAll(Cancellation::isHung) && !slots.awaitReturned(Time.left(stoppedAt.join() + drain))) {
             slots.unsettled().forEach(job -> job.task.cancellation.cancel());
             slots.awaitReturned(GRACE);
-            slots.unsettled().forEach(job -> settler.conclude(job, Verdict.RELEASE));
+            slots.unsettled().stream().filter(job -> !job.keepsLease()).forEach(job -> settler.conclude(job, Verdict.RELEASE));
         }
+        boolean keepsLeases = keepsLeases();
+        flush();
+        if (upkeep != null) {
+            upkeep.cancel(true);
+        }
+        handlers.close();
+        if (keepsLeases) {
+            background.execute(this::outlastHandlers);
+        } else {
+            background.shutdownNow();
+        }
+    }
+
+    private boolean keepsLeases() {
+        return slots.unsettled().stream().anyMatch(Job::keepsLease);
+    }
+
+    private void flush() {
         if (!slots.awaitSettled(FLUSH)) {
             Log.LOG.log(Level.WARNING, slots.unsettled().size() + " messages are not settled, and will be delivered again");
         }
-        background.shutdownNow();
-        if (handlers != null) {
-            handlers.shutdown();
+    }
+
+    /** After the worker's end, its daemon threads serve the counted leases of handlers that still run. */
+    private void outlastHandlers() {
+        try {
+            while (keepsLeases() && !calls.isClosed()) {
+                Time.sleep(RETRY_DELAY);
+            }
+            flush();
+        } finally {
+            background.shutdownNow();
         }
-    }
-
-    /** The slots bound the threads. What comes after the end is dropped. */
-    private static ExecutorService pool(ThreadFactory threads) {
-        return new ThreadPoolExecutor(0, Integer.MAX_VALUE, 1, TimeUnit.MINUTES, new SynchronousQueue<>(), threads,
-                new ThreadPoolExecutor.DiscardPolicy());
-    }
-
-    private static ThreadFactory daemons(String prefix) {
-        AtomicInteger count = new AtomicInteger();
-        return work -> {
-            Thread thread = new Thread(work, prefix + count.incrementAndGet());
-            thread.setDaemon(true);
-            return thread;
-        };
     }
 
     private static String host() {

@@ -2,6 +2,7 @@ package io.github.ticketrail.client;
 
 import java.lang.System.Logger.Level;
 import java.time.Duration;
+import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.Callable;
@@ -31,7 +32,7 @@ public final class Worker implements AutoCloseable {
         STOPPED
     }
 
-    private final WorkLoop loop;
+    final WorkLoop loop;
     private final CompletableFuture<@Nullable Void> ended = new CompletableFuture<>();
     private volatile @Nullable Throwable failure;
 
@@ -47,7 +48,7 @@ public final class Worker implements AutoCloseable {
             Runtime.getRuntime().addShutdownHook(hook);
         }
         running.add(worker);
-        Thread receiver = new Thread(() -> worker.run(running, hook), "ticketrail-receiver-" + options.queues.iterator().next());
+        Thread receiver = Threads.daemon("ticketrail-receiver-" + options.queues.iterator().next(), () -> worker.run(running, hook));
         receiver.setDaemon(false);
         worker.loop.announce();
         try {
@@ -116,7 +117,8 @@ public final class Worker implements AutoCloseable {
 
     /**
      * Begins a graceful stop, and returns at once. The worker receives no more, and gives running handlers the drain time. It
-     * then tells them to stop, and releases their messages. No failure is counted.
+     * then tells them to stop, and releases their messages. No failure is counted. A lease that a limit counts is kept until its
+     * handler returns, or the client is closed.
      */
     public void stop() {
         loop.stop();
@@ -154,6 +156,7 @@ public final class Worker implements AutoCloseable {
         /** Handles a message within a timeout, if there is one. */
         private final BiFunction<Task, @Nullable Duration, Verdict> handling;
         private @Nullable Runnable upkeep;
+        private @Nullable Transactions ofInbox;
         private @Nullable Duration timeout;
 
         <T> Builder(TicketrailClient client, String queue, TypeRef<T> type, Handler<T> handler) {
@@ -161,7 +164,7 @@ public final class Worker implements AutoCloseable {
             queues.add(queue);
             handling = (task, limit) -> {
                 T body = task.body(type);
-                return limited(task, limit, () -> Returned.finished(handler.handle(body, task)));
+                return limited(task, limit, () -> Returned.finished(task, handler.handle(body, task)));
             };
         }
 
@@ -170,11 +173,13 @@ public final class Worker implements AutoCloseable {
             queues.add(queue);
             timeout = Markers.TIMEOUT;
             upkeep = inbox::keepPruningMarkers;
+            ofInbox = inbox.transactions;
             HandlerTransactions transactions = inbox.transactionsOf(handler);
             handling = (task, limit) -> transactions.run(task, limit, db -> Markers.once(db, task, () -> {
                 // For each run, since an earlier one may have changed it.
                 T body = task.body(type);
-                return limited(task, limit, () -> db.guarded(task, () -> Returned.finished(handler.handle(body, task, db.connection()))));
+                return limited(task, limit,
+                        () -> db.guarded(task, () -> Returned.finished(task, handler.handle(body, task, db.connection()))));
             }));
         }
 
@@ -186,8 +191,8 @@ public final class Worker implements AutoCloseable {
 
         /**
          * Sets the longest time for a handler. It is then told to stop, and its message is retried with the code {@code TIMEOUT},
-         * or held if its queue names a dependency. The handler keeps its slot until it returns. Default: no limit, and
-         * 60 s in a transaction.
+         * or held if its queue names a dependency. The handler keeps its slot until it returns, and its lease too if a limit
+         * counts that. Default: no limit, and 60 s in a transaction.
          */
         public Builder timeout(Duration timeout) {
             this.timeout = Settings.positive("a timeout", timeout);
@@ -208,6 +213,17 @@ public final class Worker implements AutoCloseable {
         @Override
         @Nullable Runnable upkeep() {
             return upkeep;
+        }
+
+        @Override
+        @Nullable Transactions transactions() {
+            return ofInbox;
+        }
+
+        @Override
+        QueueOrder order() {
+            List<String> given = List.copyOf(queues);
+            return () -> given;
         }
 
         private static Verdict limited(Task task, @Nullable Duration limit, Callable<@Nullable Object> handler) {

@@ -1,9 +1,11 @@
 package io.github.ticketrail.client;
 
+import io.github.ticketrail.client.internal.Hosting;
 import io.github.ticketrail.client.internal.Rehearsal;
 import java.time.Duration;
 import java.util.LinkedHashSet;
 import java.util.Set;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.ThreadFactory;
 import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
@@ -17,6 +19,7 @@ import org.jspecify.annotations.Nullable;
 public abstract sealed class WorkerBuilder<B extends WorkerBuilder<B>> permits Worker.Builder, Participant {
     static {
         Rehearsal.install(BuilderRehearsal::new);
+        Hosting.install(new WorkerHosting());
     }
 
     final TicketrailClient client;
@@ -26,6 +29,8 @@ public abstract sealed class WorkerBuilder<B extends WorkerBuilder<B>> permits W
     Duration drain = Duration.ofSeconds(20);
     @Nullable String name;
     @Nullable ThreadFactory threads;
+    /** The free database connections, if it shares them with other workers. */
+    @Nullable Semaphore connections;
     boolean reuseThreads;
     boolean stopOnShutdown;
 
@@ -37,6 +42,11 @@ public abstract sealed class WorkerBuilder<B extends WorkerBuilder<B>> permits W
 
     /** What to do for each message, with the options as they are now. */
     abstract Function<Task, Verdict> work();
+
+    abstract QueueOrder order();
+
+    /** The inbox's transactions, if all handlers run in them. */
+    abstract @Nullable Transactions transactions();
 
     /** What runs beside the handlers until its thread is interrupted, if anything. */
     @Nullable Runnable upkeep() {
@@ -67,15 +77,18 @@ public abstract sealed class WorkerBuilder<B extends WorkerBuilder<B>> permits W
         return self();
     }
 
-    /** Sets where the handlers' threads come from, such as {@code Thread.ofVirtual().factory()}. Default: daemon threads. */
+    /**
+     * Sets where the handlers' threads come from, such as {@code Thread.ofPlatform().daemon().factory()}. Default: virtual threads
+     * from Java 21 on, with a carrier for each that needs one, and daemon threads before that.
+     */
     public B threadFactory(ThreadFactory threads) {
         this.threads = threads;
         return self();
     }
 
     /**
-     * Sets whether a thread runs one handler after another. That is faster for very short handlers, but what one leaves in a
-     * thread local or in the MDC reaches the next. Default: each message has a new thread.
+     * Sets whether a thread runs one handler after another. Before Java 21, that is much faster for very short handlers. But what
+     * one leaves in a thread local or in the MDC reaches the next. Default: each message has a new thread.
      */
     public B reuseThreads(boolean reuse) {
         reuseThreads = reuse;

@@ -14,6 +14,7 @@ import io.github.ticketrail.v1.EnqueueResult;
 import io.github.ticketrail.v1.Enqueued;
 import io.github.ticketrail.v1.ItemError;
 import io.github.ticketrail.v1.Position;
+import io.grpc.Metadata;
 import io.grpc.Status;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
@@ -53,6 +54,7 @@ class SharingTest {
     private final List<EnqueueRequest> requests = new CopyOnWriteArrayList<>();
     private final List<Caller> inFlight = new ArrayList<>();
     private volatile Script script = (request, number) -> accepted(request);
+    private volatile boolean areOthersFull;
     private TicketrailClient client;
 
     @AfterEach
@@ -73,6 +75,9 @@ class SharingTest {
             EnqueueRequest request = EnqueueRequest.parseFrom(bytes);
             if (bodies(request).get(0).startsWith("in flight")) {
                 seen.addAll(bodies(request));
+                if (areOthersFull) {
+                    return EnqueueResponse.newBuilder().addResults(full()).build();
+                }
                 throw FakeNode.refusal(Status.RESOURCE_EXHAUSTED, "RATE_LIMITED");
             }
             requests.add(request);
@@ -247,10 +252,58 @@ class SharingTest {
     @Test
     void aRefusalAfterDoubtIsUnknownAndNothingIsSentAgain() {
         List<Caller> callers = share((request, number) -> {
-            throw number == 1 ? Status.UNAVAILABLE.asRuntimeException() : FakeNode.refusal(Status.INVALID_ARGUMENT, "INVALID");
+            throw number == 1 ? Status.UNAVAILABLE.asRuntimeException() : FakeNode.refusal(Status.NOT_FOUND, "QUEUE_NOT_FOUND");
         });
         callers.forEach(caller -> assertInstanceOf(UnknownOutcomeException.class, caller.failure()));
         assertEquals(List.of(requests.get(0), repeatOfFirst()), requests);
+    }
+
+    @Test
+    void anInvalidRequestHasHadNoEffectEvenAfterDoubt() {
+        List<Caller> callers = share((request, number) -> switch (number) {
+            case 1 -> throw Status.UNAVAILABLE.asRuntimeException();
+            case 2 -> throw FakeNode.refusal(Status.INVALID_ARGUMENT, "INVALID");
+            default -> accepted(request);
+        });
+        assertEquals(List.of("a", "b"), ids(callers));
+    }
+
+    @Test
+    void onlyTheItemThatIsTooLargeForAProxyFails() {
+        List<Caller> callers = share((request, number) -> {
+            if (bodies(request).contains("a")) {
+                throw Status.UNKNOWN.withDescription("HTTP status code 413\ninvalid content-type: text/html").asRuntimeException();
+            }
+            return accepted(request);
+        });
+        assertTrue(assertInstanceOf(RefusedException.class, callers.get(0).failure()).getMessage().contains("too large"));
+        assertEquals("b", callers.get(1).id.join());
+        assertEquals(List.of(2, 1, 1), sent().stream().map(List::size).toList());
+    }
+
+    @Test
+    void aRefusalForSizeLeavesAnEarlierAttemptInDoubt() {
+        List<Caller> callers = share((request, number) -> {
+            throw (number == 1 ? Status.UNAVAILABLE : Status.OUT_OF_RANGE.withDescription("message too large")).asRuntimeException();
+        });
+        callers.forEach(caller -> assertInstanceOf(UnknownOutcomeException.class, caller.failure()));
+        assertEquals(List.of(requests.get(0), repeatOfFirst()), requests);
+    }
+
+    @Test
+    void aCallIsFullAt256KibAndSaysHowManyItStandsFor() {
+        connect(NO_LIMIT);
+        List<Caller> callers = Stream.generate(() -> gather("x".repeat(30_000))).limit(9).toList();
+        ids(callers.subList(0, 8));
+        Metadata.Key<String> shared = Metadata.Key.of("ticketrail-shared", Metadata.ASCII_STRING_MARSHALLER);
+        assertEquals(List.of("8"), node.requests.stream().flatMap(one -> Stream.ofNullable(one.headers().get(shared))).toList());
+    }
+
+    @Test
+    void sendsThatWaitForRoomDelayNoOther() {
+        areOthersFull = true;
+        connect(NO_LIMIT);
+        assertEquals("a", send("a").id.join());
     }
 
     @Test

@@ -62,10 +62,10 @@ public final class Outcome {
                 : settlement.getUnavailable().getText();
     }
 
-    /** Returns the delay that a retry asked for. */
+    /** Returns the delay that a retry or an unavailable error asked for. */
     public Optional<Duration> delay() {
-        var delay = settlement.getRetry().getDelay();
-        return settlement.getRetry().hasDelay()
+        var delay = settlement.hasRetry() ? settlement.getRetry().getDelay() : settlement.getUnavailable().getDelay();
+        return settlement.getRetry().hasDelay() || settlement.getUnavailable().hasDelay()
                 ? Optional.of(Duration.ofSeconds(delay.getSeconds(), delay.getNanos())) : Optional.empty();
     }
 

@@ -1,0 +1,80 @@
+package io.github.ticketrail.client;
+
+import java.util.ArrayList;
+import java.util.List;
+import java.util.concurrent.Semaphore;
+import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
+
+/**
+ * One worker's use of the database connections that several workers share. While its queues have messages, it reserves connections
+ * and then receives without waiting. A long poll reserves none, or idle workers would block busy ones, so it asks for one message.
+ * Only the receiver's thread uses this.
+ */
+final class ConnectionShare {
+    /** How long the message of a long poll waits for its turn before it is given back. */
+    private static final long TURN_WAIT = Time.SECOND;
+
+    /** It is fair, so workers take turns. */
+    private final Semaphore free;
+    private int reserved;
+    private boolean isBusy;
+
+    ConnectionShare(Semaphore free) {
+        this.free = free;
+    }
+
+    /** Waits for a free connection. Returns how many messages to ask for, up to {@code room}; 0 after an interrupt. */
+    int reserve(int room) {
+        if (room == 0 || !reserveOne(Long.MAX_VALUE)) {
+            return 0;
+        }
+        if (!isBusy) {
+            releaseUnused();
+            return 1;
+        }
+        boolean hasMore = true;
+        while (hasMore && reserved < room) {
+            hasMore = reserveOne(0);
+        }
+        return reserved;
+    }
+
+    boolean hasReserved() {
+        return reserved > 0;
+    }
+
+    /** Returns the jobs of a receive that have a connection. */
+    List<Job> assign(List<Job> jobs, Consumer<Job> giveBack) {
+        isBusy = !jobs.isEmpty();
+        List<Job> served = new ArrayList<>();
+        for (Job job : jobs) {
+            if (hasReserved() || reserveOne(TURN_WAIT)) {
+                reserved--;
+                job.task.connectionFreed.thenRun(free::release);
+                served.add(job);
+            } else {
+                giveBack.accept(job);
+            }
+        }
+        releaseUnused();
+        return served;
+    }
+
+    void releaseUnused() {
+        free.release(reserved);
+        reserved = 0;
+    }
+
+    private boolean reserveOne(long nanos) {
+        try {
+            if (free.tryAcquire(nanos, TimeUnit.NANOSECONDS)) {
+                reserved++;
+                return true;
+            }
+        } catch (InterruptedException stopped) {
+            Thread.currentThread().interrupt();
+        }
+        return false;
+    }
+}

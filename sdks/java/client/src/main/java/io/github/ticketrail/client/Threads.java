@@ -1,0 +1,42 @@
+package io.github.ticketrail.client;
+
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.SynchronousQueue;
+import java.util.concurrent.ThreadFactory;
+import java.util.concurrent.ThreadPoolExecutor;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
+
+/** Makes threads that inherit no thread local: an inherited value is one object, which all jobs would share. */
+final class Threads {
+    private Threads() {}
+
+    /** Numbered platform threads, with the caller's context class loader. */
+    static ThreadFactory daemons(String prefix) {
+        AtomicLong count = new AtomicLong();
+        return withCallersLoader(work -> daemon(prefix + count.incrementAndGet(), work));
+    }
+
+    static Thread daemon(String name, Runnable work) {
+        Thread thread = new Thread(null, work, name, 0, false);
+        thread.setDaemon(true);
+        thread.setContextClassLoader(Thread.currentThread().getContextClassLoader());
+        return thread;
+    }
+
+    /** A worker's slots bound the threads. What comes after the end is dropped. */
+    static ExecutorService pool(ThreadFactory threads) {
+        return new ThreadPoolExecutor(0, Integer.MAX_VALUE, 1, TimeUnit.MINUTES, new SynchronousQueue<>(), threads,
+                new ThreadPoolExecutor.DiscardPolicy());
+    }
+
+    /** On Java 21, a thread that inherits no thread locals does not inherit the class loader either. */
+    static ThreadFactory withCallersLoader(ThreadFactory threads) {
+        ClassLoader loader = Thread.currentThread().getContextClassLoader();
+        return work -> {
+            Thread thread = threads.newThread(work);
+            thread.setContextClassLoader(loader);
+            return thread;
+        };
+    }
+}

@@ -1,0 +1,44 @@
+package io.github.ticketrail.client.internal;
+
+import io.github.ticketrail.client.Transactions;
+import io.github.ticketrail.client.Worker;
+import io.github.ticketrail.client.WorkerBuilder;
+import java.util.Objects;
+import java.util.concurrent.Semaphore;
+import org.jspecify.annotations.Nullable;
+
+/** What a framework that runs workers needs of them, and the public API does not offer. */
+public abstract class Hosting {
+    /** Runs before its thread waits for the result of a message or a saga. */
+    public static final ThreadLocal<@Nullable Runnable> BEFORE_AWAIT = new ThreadLocal<>();
+
+    private static volatile @Nullable Hosting instance;
+
+    /** Only the SDK extends this class. */
+    protected Hosting() {}
+
+    /** Called when the class of the builders is loaded. */
+    public static void install(Hosting installed) {
+        instance = installed;
+    }
+
+    /** Returns the SDK's instance, once a builder exists. */
+    public static Hosting get() {
+        return Objects.requireNonNull(instance);
+    }
+
+    /** Returns how many handlers run at a time. */
+    public abstract int concurrency(WorkerBuilder<?> builder);
+
+    /** Returns the inbox's transactions, if all handlers run in them. */
+    public abstract @Nullable Transactions transactions(WorkerBuilder<?> builder);
+
+    /** Makes each handler need a permit of this fair semaphore. */
+    public abstract void shareConnections(WorkerBuilder<?> builder, Semaphore free);
+
+    /** Returns whether the worker has ended because all its handlers hung. */
+    public abstract boolean hasHung(Worker worker);
+
+    /** Returns whether a handler still runs, also after the worker's end. */
+    public abstract boolean hasRunningHandlers(Worker worker);
+}

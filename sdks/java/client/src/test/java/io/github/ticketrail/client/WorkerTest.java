@@ -1,0 +1,240 @@
+package io.github.ticketrail.client;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.google.protobuf.ByteString;
+import com.google.protobuf.Empty;
+import io.github.ticketrail.v1.Delivery;
+import io.github.ticketrail.v1.ExtendRequest;
+import io.github.ticketrail.v1.ExtendResponse;
+import io.github.ticketrail.v1.ExtendResult;
+import io.github.ticketrail.v1.Extension;
+import io.github.ticketrail.v1.ReceiveRequest;
+import io.github.ticketrail.v1.ReceiveResponse;
+import io.github.ticketrail.v1.SettleRequest;
+import io.github.ticketrail.v1.SettleResponse;
+import io.github.ticketrail.v1.SettleResult;
+import io.github.ticketrail.v1.Settlement;
+import io.grpc.Status;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CountDownLatch;
+import java.util.logging.Logger;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
+
+/** A worker's leases, threads and merged calls. The node refuses each request that has the message "bad", or a delay of 7 s. */
+@Timeout(90)
+class WorkerTest {
+    private static final Logger LOGGER = Logger.getLogger("io.github.ticketrail.client");
+    private static final Duration LONG = Duration.ofHours(1);
+    private static final Duration SHORT = Duration.ofSeconds(6);
+
+    private final FakeNode node = new FakeNode();
+    private final ConcurrentLinkedQueue<Delivery> ready = new ConcurrentLinkedQueue<>();
+    private final Map<String, Settlement> settled = new ConcurrentHashMap<>();
+    private final Set<String> extended = ConcurrentHashMap.newKeySet();
+    private final List<String> log = new CopyOnWriteArrayList<>();
+    private final CompletableFuture<String> end = new CompletableFuture<>();
+    private volatile String bad = "bad";
+
+    @BeforeEach
+    void serve() {
+        LOGGER.setFilter(record -> !log.add(record.getMessage()));
+        node.on("Check", request -> Empty.getDefaultInstance());
+        node.on("Receive", bytes -> {
+            ReceiveRequest request = ReceiveRequest.parseFrom(bytes);
+            List<Delivery> some = Stream.generate(ready::poll).limit(Math.min(ready.size(), request.getMaxMessages())).toList();
+            return some.isEmpty() && !request.getRequestId().getRepeat() ? null
+                    : ReceiveResponse.newBuilder().addAllDeliveries(some).build();
+        });
+        node.on("Settle", bytes -> {
+            List<Settlement> all = SettleRequest.parseFrom(bytes).getSettlementsList();
+            if (all.stream().anyMatch(one -> one.getLeaseToken().toStringUtf8().equals(bad))) {
+                throw FakeNode.refusal(Status.RESOURCE_EXHAUSTED.withDescription("the disk is full"), "DISK_LOW");
+            } else if (all.stream().anyMatch(one -> one.getUnavailable().getDelay().getSeconds() == 7)) {
+                throw FakeNode.refusal(Status.UNAVAILABLE, "UPGRADING");
+            }
+            all.forEach(one -> settled.put(one.getLeaseToken().toStringUtf8(), one));
+            return SettleResponse.newBuilder().addAllResults(all.stream().map(one -> SettleResult.getDefaultInstance()).toList()).build();
+        });
+        node.on("Extend", bytes -> {
+            List<String> ids = ExtendRequest.parseFrom(bytes).getExtensionsList().stream().map(Extension::getLeaseToken)
+                    .map(ByteString::toStringUtf8).toList();
+            if (ids.contains(bad)) {
+                throw FakeNode.refusal(Status.INVALID_ARGUMENT, "INVALID");
+            }
+            extended.addAll(ids);
+            return ExtendResponse.newBuilder().addAllResults(ids.stream().map(id -> ExtendResult.getDefaultInstance()).toList()).build();
+        });
+        node.on("GetCluster", request -> Empty.getDefaultInstance());
+    }
+
+    @AfterEach
+    void stop() {
+        bad = "";
+        end.complete("done");
+        node.close();
+        LOGGER.setFilter(null);
+    }
+
+    private static Delivery.Builder delivery(String id, Duration lease) {
+        ByteString bytes = ByteString.copyFromUtf8(id);
+        return Delivery.newBuilder().setLeaseToken(bytes).setLeaseRemaining(Wire.duration(lease))
+                .setMessage(io.github.ticketrail.v1.Message.newBuilder().setId(id).setQueue(id).setBody(bytes));
+    }
+
+    private Worker.Builder worker(Handler<String> handler) {
+        return node.client.queue("q").worker(String.class, handler);
+    }
+
+    private Settlement settlement(String id) {
+        Poll.until("the settlement of " + id, () -> settled.containsKey(id));
+        return settled.get(id);
+    }
+
+    private long logged(String text) {
+        return log.stream().filter(line -> line.contains(text)).count();
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void onlyACountedLeaseOutlastsTheTimeout(boolean returnsFuture) {
+        ready.add(delivery("counted", LONG).setLeaseCounted(true).build());
+        ready.add(delivery("of an older server", LONG).setLimited(true).build());
+        ready.add(delivery("rate only", LONG).setLimited(true).setOwnLimitsOnly(true).setLeaseCounted(false).build());
+        worker((body, task) -> returnsFuture ? end : end.join()).timeout(Duration.ofSeconds(1)).start();
+        assertEquals("TIMEOUT", settlement("rate only").getRetry().getCode());
+        Poll.until("two warnings", () -> logged("keeps its lease") == 2);
+        assertEquals(Set.of("rate only"), settled.keySet());
+        end.complete("late");
+        assertEquals("TIMEOUT", settlement("counted").getRetry().getCode());
+        assertTrue(settlement("of an older server").hasUnavailable());
+    }
+
+    @Test
+    void aCountedLeaseOutlastsItsWorker() {
+        ready.addAll(List.of(delivery("counted", SHORT).setLeaseCounted(true).build(), delivery("plain", LONG).build()));
+        Worker worker = worker((body, task) -> end.join()).drain(Duration.ZERO).start();
+        Poll.until("both handlers", () -> end.getNumberOfDependents() == 2);
+        worker.close();
+        assertTrue(settlement("plain").hasRelease());
+        extended.clear();
+        Poll.until("an extension", () -> extended.contains("counted"));
+        end.complete("late");
+        assertTrue(settlement("counted").hasAck());
+    }
+
+    @Test
+    void theDelayOfAHoldIsClampedAndAnOlderClusterGetsNone() {
+        Stream.of("7", "30", "999999999").forEach(id -> ready.add(delivery(id, LONG).build()));
+        worker((body, task) -> TaskException.unavailable("429", Duration.ofSeconds(Long.parseLong(body)))).start();
+        assertEquals(30, settlement("30").getUnavailable().getDelay().getSeconds());
+        assertEquals(Wire.duration(Duration.ofDays(366)), settlement("999999999").getUnavailable().getDelay());
+        assertTrue(settlement("7").hasUnavailable());
+    }
+
+    @Test
+    void aSlotRestsForAHeldKeyOnlyWhenAllAreDown() {
+        // Rests after the first 60 would outlast the poll.
+        IntStream.rangeClosed(1, 81).forEach(number -> ready.add(delivery("" + number, LONG).setHoldsKey(true).build()));
+        Map<String, Long> began = new ConcurrentHashMap<>();
+        worker((body, task) -> {
+            began.put(body, System.nanoTime());
+            return Set.of("20", "40", "60").contains(body) ? null : TaskException.unavailable("down");
+        }).concurrency(1).start();
+        settlement("81");
+        assertTrue(began.get("81") - began.get("80") >= Time.SECOND);
+    }
+
+    @Test
+    void aBadExtensionOrSettlementDelaysNoOther() {
+        Stream.of("bad", "good").forEach(id -> ready.add(delivery(id, SHORT).build()));
+        worker((body, task) -> body.equals("bad") ? null : end.join()).start();
+        Poll.until("an extension", () -> extended.contains("good"));
+        Poll.until("a warning", () -> logged("cannot settle its messages, and keeps trying: the disk is full") > 0);
+        end.complete("done");
+        assertTrue(settlement("good").hasAck());
+        bad = "";
+        assertTrue(settlement("bad").hasAck());
+    }
+
+    @Test
+    void aBatchEndsBeforeTheItemThatWouldPassItsSize() {
+        var batches = Batches.of(List.of(100, 100, 100, 300, 1),
+                kib -> Extension.newBuilder().setProgress(ByteString.copyFrom(new byte[kib << 10])).build());
+        assertEquals(List.of(List.of(100, 100), List.of(100), List.of(300), List.of(1)), batches);
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void eachJobHasANewThreadThatInheritsOnlyTheClassLoader(boolean hasFactory) {
+        ThreadLocal<String> user = new InheritableThreadLocal<>();
+        ClassLoader loader = new ClassLoader(getClass().getClassLoader()) {};
+        Map<Thread, Boolean> isClean = new ConcurrentHashMap<>();
+        Stream.of("a", "b").forEach(id -> ready.add(delivery(id, LONG).build()));
+        Worker.Builder worker = worker((body, task) ->
+                isClean.put(Thread.currentThread(), user.get() == null && Thread.currentThread().getContextClassLoader() == loader));
+        Thread starter = new Thread(() -> {
+            user.set("ada");
+            (hasFactory ? worker.threadFactory(Thread::new) : worker).concurrency(1).start();
+        });
+        starter.setContextClassLoader(loader);
+        starter.start();
+        settlement("b");
+        assertEquals(List.of(true, true), List.copyOf(isClean.values()));
+        boolean isVirtual = !hasFactory && Runtime.version().feature() >= 21;
+        isClean.keySet().forEach(thread -> assertEquals(isVirtual, thread.getClass() != Thread.class));
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void handlersThatOccupyTheirCarriersKeepTheirConcurrencyAndLeases(boolean computes) {
+        int count = Runtime.getRuntime().availableProcessors() + 6;
+        CountDownLatch all = new CountDownLatch(count);
+        IntStream.range(0, count).forEach(number -> ready.add(delivery("" + number, SHORT).build()));
+        worker((body, task) -> {
+            synchronized (task) {
+                all.countDown();
+                while (computes && all.getCount() > 0 && !end.isDone()) {
+                    Thread.onSpinWait();
+                }
+                return end.join();
+            }
+        }).concurrency(count).start();
+        Poll.until("all handlers, and their extensions", () -> all.getCount() == 0 && extended.size() == count);
+    }
+
+    @Test
+    void aParticipantPrefersUndosAndLaterStepsAndStarvesNone() {
+        StepHandler<String> any = (input, call) -> null;
+        QueueOrder order = node.client.participant(Inbox.memory())
+                .undo("refund", String.class, any).step("ship", String.class, any).step("charge", String.class, any).order();
+        assertEquals(List.of("refund", "charge", "ship"), order.next());
+        var step = Delivery.getDefaultInstance().getSaga().toBuilder();
+        order.received(delivery("charge", LONG).setSaga(step).build());
+        List<List<String>> later = new ArrayList<>();
+        for (int number = 2; number <= 17; number++) {
+            later.add(order.next());
+            order.received(delivery("ship", LONG).setSaga(step.clear().setStepsBefore(1)).build());
+            order.received(delivery("refund", LONG).setSaga(step.clear().setUndo(true)).build());
+        }
+        assertEquals(List.of("charge", "refund", "ship"), later.remove(14));
+        assertFalse(later.retainAll(Set.of(List.of("refund", "ship", "charge"))));
+    }
+}
