@@ -39,13 +39,14 @@ class HealthConfiguration {
     private static Report workers(WorkerLifecycle lifecycle) {
         Map<String, String> states = new LinkedHashMap<>();
         lifecycle.workers().forEach((name, worker) -> states.put(
-                name, worker.failure().map(error -> "failed: " + error).orElseGet(() -> state(worker))));
+                name, worker.failure().map(error -> "failed: " + error).orElseGet(() -> state(worker, lifecycle.stillHung(name)))));
         boolean isDown = states.values().stream().anyMatch(state -> state.startsWith("failed") || state.equals("stalled"));
         return new Report(isDown ? "DOWN" : "UP", states);
     }
 
-    private static String state(Worker worker) {
-        return worker.state() == Worker.State.STALLED ? "stalled" : worker.isRunning() ? "running" : "stopped";
+    /** Only a new process gets rid of the handlers that hang in its predecessors. */
+    private static String state(Worker worker, long hungBefore) {
+        return hungBefore > 0 || worker.state() == Worker.State.STALLED ? "stalled" : worker.isRunning() ? "running" : "stopped";
     }
 
     @Configuration(proxyBeanMethods = false)

@@ -73,7 +73,7 @@ public final class TicketrailAutoConfiguration {
     @Bean
     WorkerLifecycle ticketrailWorkers(
             ConfigurableApplicationContext context, TicketrailClient client, TicketrailProperties properties) {
-        return new WorkerLifecycle(new WorkerFinder(context, client, properties), properties.workers().autoStartup());
+        return new WorkerLifecycle(context, new WorkerFinder(context, client, properties), properties.workers());
     }
 
     @Configuration(proxyBeanMethods = false)

@@ -27,6 +27,7 @@ import java.util.Optional;
 import java.util.Set;
 import java.util.function.BiConsumer;
 import java.util.function.UnaryOperator;
+import java.util.stream.Stream;
 import org.jspecify.annotations.Nullable;
 import org.springframework.aop.framework.autoproxy.AutoProxyUtils;
 import org.springframework.aop.scope.ScopedProxyUtils;
@@ -49,6 +50,7 @@ final class WorkerFinder {
     private final Map<String, SagaQueue> sagaQueues = new HashMap<>();
     private final Set<String> undoQueues = new HashSet<>();
     private final Set<String> askQueues = new HashSet<>();
+    private final @Nullable PoolLimits pools;
     private @Nullable TransactionAttributes attributes;
 
     /** A bean's method. The bean is made only if the method is a handler, which also wakes a lazy one. */
@@ -67,6 +69,9 @@ final class WorkerFinder {
         this.context = context;
         this.client = client;
         this.properties = properties;
+        boolean hasJdbc = Stream.of("org.springframework.boot.jdbc.DataSourceBuilder", "org.springframework.jdbc.core.JdbcTemplate")
+                .allMatch(name -> ClassUtils.isPresent(name, WorkerFinder.class.getClassLoader()));
+        pools = hasJdbc ? new PoolLimits(context.getBeanFactory()) : null;
     }
 
     /** Returns all workers by name, also those that are beans. Call it once, when the beans are ready. */
@@ -79,6 +84,9 @@ final class WorkerFinder {
                 addStep(site, resolve(it.value()), true, it.inTransaction(), options(it.concurrency(), it.lease())));
         each(sites, SagaAsk.class, this::addAsk);
         context.getBeansOfType(WorkerBuilder.class).forEach(this::add);
+        if (pools != null) {
+            pools.applyTo(workers.values());
+        }
         return workers;
     }
 
@@ -139,6 +147,13 @@ final class WorkerFinder {
         queues.stream().skip(1).forEach(worker::also);
         duration(listener.timeout()).ifPresent(worker::timeout);
         add(site.name(), configure(worker, options(listener.concurrency(), listener.lease())));
+        noteMethod(worker, site);
+    }
+
+    private void noteMethod(WorkerBuilder<?> worker, Site site) {
+        if (pools != null) {
+            pools.addMethod(worker, site.type, site.method);
+        }
     }
 
     private PostgresInbox markers(HandlerMethod handler) {
@@ -172,6 +187,7 @@ final class WorkerFinder {
         }
         HandlerMethod handler = handler(site, inTransaction ? Set.of(BODY, TASK, CALL, CONNECTION) : Set.of(BODY, TASK, CALL));
         Participant participant = participant(site, queue, options);
+        noteMethod(participant, site);
         if (inTransaction) {
             InTransaction work = inTransaction(site, handler);
             requireSpringsTransaction(handler);

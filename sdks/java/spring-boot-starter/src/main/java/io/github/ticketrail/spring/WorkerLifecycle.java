@@ -2,37 +2,72 @@ package io.github.ticketrail.spring;
 
 import io.github.ticketrail.client.Worker;
 import io.github.ticketrail.client.WorkerBuilder;
+import io.github.ticketrail.client.internal.Hosting;
 import java.util.LinkedHashMap;
 import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.TimeUnit;
+import org.apache.commons.logging.LogFactory;
+import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.SmartInitializingSingleton;
+import org.springframework.boot.availability.AvailabilityChangeEvent;
+import org.springframework.boot.availability.ReadinessState;
+import org.springframework.context.ApplicationEvent;
+import org.springframework.context.ApplicationListener;
+import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.SmartLifecycle;
+import org.springframework.context.event.ContextClosedEvent;
+import org.springframework.context.event.ContextRefreshedEvent;
+import org.springframework.context.event.ContextStoppedEvent;
+import org.springframework.core.Ordered;
 
-/** Starts the workers when all beans are ready, and stops them before any is destroyed. Their threads keep the JVM alive. */
+/**
+ * Starts the workers when the application is ready, replaces one whose handlers all hang, and stops them before anything else. Their
+ * threads keep the JVM alive.
+ */
 final class WorkerLifecycle implements SmartInitializingSingleton, SmartLifecycle {
+    /** The delay of a restart doubles, from 1 s, with each earlier worker that still hangs. */
+    private static final int MOST_DOUBLINGS = 6;
+
+    private final ConfigurableApplicationContext context;
     private final WorkerFinder finder;
-    private final boolean autoStartup;
+    private final TicketrailProperties.Workers settings;
+    /** The workers that have ended with handlers that hang, and their names. */
+    private final Map<Worker, String> hung = new ConcurrentHashMap<>();
     private Map<String, WorkerBuilder<?>> builders = Map.of();
     private volatile Map<String, Worker> workers = Map.of();
+    private volatile @Nullable StartupWait startup;
     private volatile boolean running;
 
-    WorkerLifecycle(WorkerFinder finder, boolean autoStartup) {
+    WorkerLifecycle(ConfigurableApplicationContext context, WorkerFinder finder, TicketrailProperties.Workers settings) {
+        if (settings.startupWait().isNegative()) {
+            throw new IllegalArgumentException("expected ticketrail.workers.startup-wait to be 0 or more, but it is negative");
+        }
+        this.context = context;
         this.finder = finder;
-        this.autoStartup = autoStartup;
+        this.settings = settings;
     }
 
     @Override
     public synchronized void afterSingletonsInstantiated() {
         builders = finder.find();
+        // Only a context of a SpringApplication has runners, and is told when it is ready.
+        boolean hasRunners = context.containsLocalBean("springApplicationArguments");
+        if (hasRunners && settings.autoStartup() && !settings.startupWait().isZero() && !builders.isEmpty()) {
+            startup = new StartupWait();
+        }
+        context.addApplicationListener(new Events());
     }
 
     @Override
     public synchronized void start() {
+        endWait();
         if (running) {
             return;
         }
         Map<String, Worker> started = new LinkedHashMap<>();
         try {
-            builders.forEach((name, builder) -> started.put(name, builder.start()));
+            builders.keySet().forEach(name -> started.put(name, startWorker(name)));
         } catch (RuntimeException error) {
             close(started);
             throw error;
@@ -41,14 +76,73 @@ final class WorkerLifecycle implements SmartInitializingSingleton, SmartLifecycl
         running = true;
     }
 
+    private synchronized void beginWait() {
+        if (startup != null) {
+            startup.begin(settings.startupWait(), this::startIfWaiting);
+        }
+    }
+
+    private synchronized void startIfWaiting() {
+        if (startup != null) {
+            start();
+        }
+    }
+
+    private void endWait() {
+        if (startup != null) {
+            startup.end();
+            startup = null;
+        }
+    }
+
+    private Worker startWorker(String name) {
+        Worker worker = builders.get(name).start();
+        worker.ended().whenComplete((none, failure) -> {
+            if (Hosting.get().hasHung(worker)) {
+                // A stop holds the lock while it waits for the worker's own thread.
+                Thread restart = new Thread(() -> restart(name, worker), "ticketrail-restart");
+                restart.setDaemon(false);
+                restart.start();
+            }
+        });
+        return worker;
+    }
+
+    private synchronized void restart(String name, Worker ended) {
+        long until = System.nanoTime() + TimeUnit.SECONDS.toNanos(1L << Math.min(stillHung(name), MOST_DOUBLINGS));
+        hung.put(ended, name);
+        try {
+            while (running && until - System.nanoTime() > 0) {
+                TimeUnit.NANOSECONDS.timedWait(this, until - System.nanoTime());
+            }
+        } catch (InterruptedException interrupted) {
+            Thread.currentThread().interrupt();
+            return;
+        }
+        if (running && workers.get(name) == ended) {
+            LogFactory.getLog(WorkerLifecycle.class).warn("The worker " + name + " starts again, because all its handlers hung");
+            Map<String, Worker> replaced = new LinkedHashMap<>(workers);
+            replaced.put(name, startWorker(name));
+            workers = replaced;
+        }
+    }
+
+    /** How many earlier workers of this name have a handler that has not returned. */
+    long stillHung(String name) {
+        hung.keySet().removeIf(worker -> !Hosting.get().hasRunningHandlers(worker));
+        return hung.values().stream().filter(name::equals).count();
+    }
+
     /**
      * Blocks for the drain. Spring would give up on a stop with a callback after spring.lifecycle.timeout-per-shutdown-phase, and
      * close the DataSource under the handlers.
      */
     @Override
     public synchronized void stop() {
+        endWait();
         close(workers);
         running = false;
+        notifyAll();
     }
 
     /** All drain at the same time. */
@@ -64,7 +158,7 @@ final class WorkerLifecycle implements SmartInitializingSingleton, SmartLifecycl
 
     @Override
     public boolean isAutoStartup() {
-        return autoStartup;
+        return settings.autoStartup() && startup == null;
     }
 
     /** Above the web server and the task executors, which handlers may need until they have ended. */
@@ -73,8 +167,39 @@ final class WorkerLifecycle implements SmartInitializingSingleton, SmartLifecycl
         return DEFAULT_PHASE - 100;
     }
 
-    /** The workers of the last start, by name. */
+    /** The latest worker of each name. */
     Map<String, Worker> workers() {
         return workers;
+    }
+
+    /**
+     * Readiness follows the runners and the listeners of ApplicationReadyEvent. A close is announced before any lifecycle bean stops,
+     * and this listener hears it first.
+     */
+    private final class Events implements ApplicationListener<ApplicationEvent>, Ordered {
+        @Override
+        public void onApplicationEvent(ApplicationEvent event) {
+            // The events of child contexts come here too.
+            if (event.getSource() != context) {
+                return;
+            }
+            if (event instanceof ContextRefreshedEvent) {
+                beginWait();
+            } else if (event instanceof AvailabilityChangeEvent<?> change && change.getState() == ReadinessState.ACCEPTING_TRAFFIC) {
+                startIfWaiting();
+            } else if (event instanceof ContextClosedEvent || event instanceof ContextStoppedEvent) {
+                stop();
+            }
+        }
+
+        @Override
+        public boolean supportsAsyncExecution() {
+            return false;
+        }
+
+        @Override
+        public int getOrder() {
+            return HIGHEST_PRECEDENCE;
+        }
     }
 }

@@ -95,7 +95,7 @@ class ClientTest {
                 .filter(property -> property.has("description"))
                 .map(property -> property.get("name").asText())
                 .toList();
-        assertThat(names).hasSize(18).contains("ticketrail.addr", "ticketrail.tls.ca", "ticketrail.sagas.create-table");
+        assertThat(names).hasSize(19).contains("ticketrail.addr", "ticketrail.tls.ca", "ticketrail.sagas.create-table");
     }
 
     @Test
