@@ -3,6 +3,7 @@ package ticketrail
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -37,8 +38,9 @@ type Error struct {
 	// RetryAfter is how long the server asks the caller to wait. It is zero if the server did not say.
 	RetryAfter time.Duration
 
-	final bool // trying again does not help
-	cause error
+	final   bool // trying again does not help
+	ofProxy bool // the server has not seen the request
+	cause   error
 }
 
 // Error returns the reason and the text, and says whether anything happened.
@@ -101,6 +103,23 @@ func fromStatus(answer *status.Status) *Error {
 	return failed.classify(answer.Code(), hasDelay)
 }
 
+// gRPC has no code for a message that is too large, and reports HTTP 413 only in a text.
+var tooLargeText = regexp.MustCompile(`(?i)too large|larger than max|exceeds maximum size`)
+
+// tooLarge returns the error for a status without a reason that refuses a request for its size, and otherwise nil.
+func tooLarge(answer *status.Status, size int) *Error {
+	code := answer.Code()
+	if code != codes.Unknown && code != codes.ResourceExhausted && code != codes.OutOfRange || !tooLargeText.MatchString(answer.Message()) {
+		return nil
+	}
+	text := fmt.Sprintf("expected a request within the size limit of the server and its proxies, but one of %d bytes is too large: %s",
+		size, answer.Message())
+	return &Error{Kind: ErrRefused, Reason: "INVALID", Text: text, final: true, ofProxy: true}
+}
+
+// lacksRoom reports whether the refusal is for a full queue, key or topic.
+func (e *Error) lacksRoom() bool { return e.Reason == "QUEUE_FULL" || e.Reason == "TOPIC_FULL" }
+
 // classify decides what one attempt has done, and whether another one is worth it.
 func (e *Error) classify(code codes.Code, hasDelay bool) *Error {
 	e.Kind = ErrUnknown
@@ -138,5 +157,5 @@ func (e *Error) settlesDoubt() bool {
 	case "", "UNAUTHENTICATED", "PERMISSION_DENIED", "REQUEST_ID_OLD", "REQUEST_ID_REUSED":
 		return false
 	}
-	return e.Kind == ErrRefused && e.final
+	return e.Kind == ErrRefused && e.final && !e.ofProxy
 }

@@ -7,13 +7,18 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
 )
 
-// How long a slot rests after a dependency was unavailable, unless a breaker slows the worker down.
-const restTime = time.Second
+const (
+	// How long a slot rests after a dependency was unavailable, unless a breaker slows the worker down.
+	restTime = time.Second
+	// From this many unavailable results in a row, more is down than a few keys.
+	allDownFrom = 20
+)
 
 // A job is one delivery, from its arrival to its settlement.
 type job struct {
@@ -22,7 +27,9 @@ type job struct {
 	task                    *Task // belongs to the handler
 	body                    []byte
 	token                   []byte
-	limited                 bool // the queue has limits that count leases
+	limited                 bool // the queue has limits
+	counted                 bool // a limit counts the lease, so it lasts as long as the handler runs
+	holdsKey                bool // the verdict unavailable holds the message's key
 	hasDependency           bool
 	queue                   string
 	firstEnqueuedAt         time.Time
@@ -30,13 +37,19 @@ type job struct {
 	saga                    *wire.SagaDelivery
 	progress                *progress
 
-	ctx    context.Context
-	cancel context.CancelCauseFunc // of the handler
+	ctx       context.Context
+	cancel    context.CancelCauseFunc // of the handler
+	connected chan struct{}           // closed once it may hold a connection; nil if it need not ask
+	overdue   atomic.Bool
 
 	// The worker's lock guards the rest.
 	lease
 	progressSender
-	verdict *wire.Settlement // set once
+	verdict   *wire.Settlement // set once
+	decidedAt time.Time
+	late      error // replaces the result of a handler that has kept its lease past the timeout
+	begun     bool
+	outlives  bool // its lease is kept although the worker ends
 	// A slot is freed when the handler has returned and, for a limited queue, the message is settled.
 	returned, settled bool
 }
@@ -51,6 +64,7 @@ func (w *worker) newJob(delivery *wire.Delivery, leasedAt time.Time) *job {
 		queue: delivery.Message.GetQueue(), progress: &progress{bodies: w.client.bodies},
 		firstEnqueuedAt: cmp.Or(delivery.FirstEnqueuedAt, delivery.Message.GetEnqueuedAt()).AsTime(),
 	}
+	j.counted, j.holdsKey = *cmp.Or(delivery.LeaseCounted, &delivery.Limited), delivery.HoldsKey
 	j.task.progress = j.progress
 	j.ctx, j.cancel = context.WithCancelCause(w.handling)
 	j.renew(leasedAt, delivery.LeaseRemaining.AsDuration())
@@ -66,26 +80,54 @@ func (j *job) run() {
 		}
 	})
 	defer j.cancel(nil)
-	if w.running.Err() != nil {
-		j.decide(release(), nil)
-		return
-	}
 	var done outcome
 	err := errExited
 	// This is deferred so that it also runs after runtime.Goexit.
-	defer func() {
-		switch {
-		case err == nil:
-			j.decide(ack(done.output), done.commit)
-		case j.ctx.Err() != nil:
-			j.decide(release(), nil)
-		default:
-			if j.fail(err) == kindUnavailable && j.restsAfterHold() {
-				sleep(w.running, restTime)
-			}
+	defer func() { j.conclude(done, err) }()
+	if j.connected != nil {
+		defer w.connections.giveBack(j)
+		// This waits only if another worker has taken the free connections during the receive.
+		select {
+		case <-j.connected:
+		case <-j.ctx.Done():
+		case <-w.running.Done():
 		}
-	}()
-	done, err = w.client.hooks.aroundHandler(j.ctx, j.task, func(ctx context.Context) (outcome, error) { return w.handle(ctx, j) })
+	}
+	w.mu.Lock()
+	j.begun = w.running.Err() == nil && j.ctx.Err() == nil
+	w.mu.Unlock()
+	if j.begun {
+		done, err = w.client.hooks.aroundHandler(j.ctx, j.task, func(ctx context.Context) (outcome, error) { return w.handle(ctx, j) })
+	}
+}
+
+// conclude makes a handler's result the verdict, and lets the slot rest if need be.
+func (j *job) conclude(done outcome, err error) {
+	w := j.worker
+	w.mu.Lock()
+	late := j.late
+	w.mu.Unlock()
+	unavailable := false
+	switch {
+	case late != nil:
+		unavailable = j.fail(late) == kindUnavailable
+	case err == nil:
+		j.decide(ack(done.output), done.commit)
+	case !j.begun || j.ctx.Err() != nil:
+		j.decide(release(), nil)
+		return
+	default:
+		unavailable = j.fail(err) == kindUnavailable
+	}
+	w.mu.Lock()
+	if w.unavailableInARow++; !unavailable {
+		w.unavailableInARow = 0
+	}
+	onlyItsKey := j.holdsKey && w.unavailableInARow < allDownFrom
+	w.mu.Unlock()
+	if unavailable && !onlyItsKey && j.restsAfterHold() {
+		sleep(w.running, restTime)
+	}
 }
 
 // restsAfterHold is false if a breaker slows the worker down, and with a server for tests, whose clock could not skip the rest.
@@ -139,7 +181,7 @@ func (j *job) decide(verdict *wire.Settlement, commit *wire.CommitRequest) bool 
 	w.mu.Lock()
 	isFirst := j.verdict == nil && !j.settled
 	if isFirst {
-		j.verdict = verdict
+		j.verdict, j.decidedAt = verdict, time.Now()
 	}
 	w.mu.Unlock()
 	switch {
@@ -204,23 +246,21 @@ func (j *job) timed(ctx context.Context, until deadline, handle boundHandler) (o
 }
 
 // within runs a handler under a deadline. At the deadline, overdue becomes the job's verdict, although the handler may go on.
-// If it then succeeds, its result is still returned. A handler that has been told to stop does not begin.
+// With a counted lease, that waits until the handler returns. If it then succeeds, its result is still returned. A handler that has
+// been told to stop does not begin.
 func within[T any](
 	ctx context.Context, j *job, deadline time.Time, overdue error, handle func(context.Context) (T, error),
 ) (result T, err error) {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	expiry := time.AfterFunc(time.Until(deadline), func() {
-		j.worker.update(func() { j.worker.overdue++ })
-		if j.ctx.Err() != nil {
-			j.decide(release(), nil)
-		} else {
-			j.fail(overdue)
-		}
-	})
+	returned := make(chan struct{})
+	expiry := time.AfterFunc(time.Until(deadline), func() { j.whileOverdue(overdue, returned) })
 	defer func() {
-		if !expiry.Stop() {
-			j.worker.update(func() { j.worker.overdue-- })
+		expiry.Stop()
+		close(returned)
+		stoppedFirst := ctx.Err() == context.Canceled && j.ctx.Err() != nil
+		if j.counted && !stoppedFirst && !time.Now().Before(deadline) {
+			j.worker.update(func() { j.late = overdue })
 		}
 	}()
 	if err = ctx.Err(); err == nil {
@@ -230,4 +270,25 @@ func within[T any](
 		err = overdue
 	}
 	return result, err
+}
+
+// whileOverdue runs from a handler's deadline until it has returned.
+func (j *job) whileOverdue(overdue error, returned <-chan struct{}) {
+	w := j.worker
+	w.update(func() { w.overdue++; j.overdue.Store(true) })
+	defer w.update(func() { w.overdue--; j.overdue.Store(false) })
+	switch {
+	case j.counted:
+		select {
+		case <-returned:
+		case <-time.After(graceTime):
+			w.client.log().Warn("ticketrail: a handler is still running after its timeout, and keeps its lease until it returns",
+				append(j.logFields(), "queue", j.queue)...)
+		}
+	case j.ctx.Err() != nil:
+		j.decide(release(), nil)
+	default:
+		j.fail(overdue)
+	}
+	<-returned
 }

@@ -51,6 +51,12 @@ func (l *lanes) enter() (_ *routes, leave func()) {
 	}
 }
 
+func (l *lanes) isClosed() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.closed
+}
+
 func (l *lanes) close() (err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

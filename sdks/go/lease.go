@@ -1,7 +1,6 @@
 package ticketrail
 
 import (
-	"slices"
 	"time"
 
 	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
@@ -42,7 +41,8 @@ func (w *worker) keepLeases() {
 		var due []extension
 		now := time.Now()
 		w.mu.Lock()
-		if w.isHung() {
+		// The state also depends on the other workers of its pool.
+		if w.report(); w.isHung() {
 			w.stop(ErrStalled)
 		}
 		for j := range w.jobs {
@@ -60,8 +60,15 @@ func (w *worker) keepLeases() {
 			}
 		}
 		w.mu.Unlock()
-		for batch := range slices.Chunk(due, maxBatch) {
-			go w.extend(batch)
+		for len(due) > 0 {
+			count := 0
+			for size := 0; count < min(len(due), maxBatch); count++ {
+				if size += due[count].size(); size > maxMergedBytes && count > 0 {
+					break
+				}
+			}
+			go w.extend(due[:count])
+			due = due[count:]
 		}
 	}
 }
@@ -70,6 +77,14 @@ func (w *worker) keepLeases() {
 type extension struct {
 	*job
 	newProgress *[]byte
+}
+
+// size returns the most bytes that it takes in a request.
+func (e extension) size() int {
+	if e.newProgress == nil {
+		return len(e.token) + itemFraming
+	}
+	return len(e.token) + len(*e.newProgress) + itemFraming
 }
 
 func (w *worker) extend(jobs []extension) {
@@ -82,7 +97,19 @@ func (w *worker) extend(jobs []extension) {
 	}
 	// A repeat may get the outcome of the first attempt, so the new leases count from that.
 	sentAt := time.Now()
-	err := w.client.do(w.alive, &request{method: wire.MethodExtend, in: in, out: out, id: in.RequestId, timeout: 2 * attemptTimeout})
+	r := &request{method: wire.MethodExtend, in: in, out: out, id: in.RequestId, timeout: 2 * attemptTimeout, divisible: true}
+	err := w.client.do(w.alive, r)
+	if refused := err != nil && !isTransient(err); refused && len(jobs) > 1 {
+		// One extension may have caused the refusal of all.
+		go w.extend(jobs[:len(jobs)/2])
+		go w.extend(jobs[len(jobs)/2:])
+		return
+	} else if j := jobs[0]; refused && j.newProgress != nil {
+		// A progress that is refused must not cost the lease.
+		w.update(func() { j.progressAnswered(j.newProgress, false) })
+		w.extend([]extension{{job: j.job}})
+		return
+	}
 	var lost []string
 	w.update(func() {
 		for i, j := range jobs {

@@ -24,8 +24,8 @@ type Participant struct {
 	queues   []string
 	handlers map[place]func(context.Context, *contract) (outcome, error)
 	asks     map[string]func(context.Context, *Call) (bool, error)
-	usesTx   bool  // a handler runs in the inbox's transaction
-	err      error // of the settings
+	inTx     []place // whose handlers run in the inbox's transaction
+	err      error   // of the settings
 }
 
 // A place is where a message comes from.
@@ -96,7 +96,7 @@ func UndoTx[T, O any](p *Participant, queue string, handler func(context.Context
 // StepPgx is [StepTx] for the inbox of [NewPgxInbox]. X is pgx.Tx.
 func StepPgx[T, O, X any](p *Participant, queue string, handler func(context.Context, T, *Call, X) (O, error)) {
 	inbox, err := checkHandler[X](p.inbox, queue)
-	p.usesTx, p.err = true, errors.Join(p.err, err)
+	p.inTx, p.err = append(p.inTx, place{queue, false}), errors.Join(p.err, err)
 	p.add(place{queue, false}, func(ctx context.Context, c *contract) (outcome, error) {
 		return inbox.runJob(ctx, c.job, func(t *transaction, until deadline) (outcome, error) {
 			return c.step(ctx, t, until, bindTx(c, t, handler))
@@ -107,7 +107,7 @@ func StepPgx[T, O, X any](p *Participant, queue string, handler func(context.Con
 // UndoPgx is [UndoTx] for the inbox of [NewPgxInbox]. X is pgx.Tx.
 func UndoPgx[T, O, X any](p *Participant, queue string, handler func(context.Context, T, *Call, X) (O, error)) {
 	inbox, err := checkHandler[X](p.inbox, queue)
-	p.usesTx, p.err = true, errors.Join(p.err, err)
+	p.inTx, p.err = append(p.inTx, place{queue, true}), errors.Join(p.err, err)
 	p.add(place{queue, true}, func(ctx context.Context, c *contract) (outcome, error) {
 		// Calls must stay barred if the handler fails. So this has a transaction of its own.
 		if needed, stored, err := c.beginUndo(ctx); !needed {
@@ -132,8 +132,8 @@ func (p *Participant) Ask(queue string, handler func(context.Context, *Call) (bo
 	p.asks[queue] = handler
 }
 
-// Run works until ctx ends, and then stops gracefully, as [Work] does. It receives from up to 16 queues. From a
-// [PostgresInbox] it deletes the records that are over 400 days old: when it starts, and then every hour.
+// Run works until ctx ends, and then stops gracefully, as [Work] does. It receives from up to 16 queues, and prefers undos
+// and later steps. From a [PostgresInbox] it deletes the records that are over 400 days old: when it starts, and then every hour.
 func (p *Participant) Run(ctx context.Context) error {
 	if len(p.queues) == 0 {
 		p.refuse("expected a participant with a step or an undo, but it has none")
@@ -143,16 +143,28 @@ func (p *Participant) Run(ctx context.Context) error {
 			p.refuse("expected the queue of an undo in Ask, but got %q", queue)
 		}
 	}
-	if p.settings.isolation != sql.LevelDefault && !p.usesTx {
+	if p.settings.isolation != sql.LevelDefault && len(p.inTx) == 0 {
 		p.refuse("expected WithIsolation only for handlers in the inbox's transaction, but this participant has none; use StepTx")
 	}
 	if p.err != nil {
 		return p.err
 	}
+	settings := p.settings
 	if inbox, _ := p.inbox.(*PostgresInbox); inbox != nil {
 		defer inbox.startPruning(ctx, p.client, sagaRows, longestKept)()
+		if len(p.inTx) > 0 {
+			settings.pool, settings.inTransaction = inbox.pool, p.inTransaction
+		}
 	}
-	return runWorker(ctx, p.client, p.queues, p.settings, p.handle)
+	var order queueOrder
+	for _, queue := range p.queues {
+		order.add(queue, p.handlers[place{queue, false}] != nil)
+	}
+	return runWorker(ctx, p.client, order, settings, p.handle)
+}
+
+func (p *Participant) inTransaction(task *Task) bool {
+	return task.Saga != nil && slices.Contains(p.inTx, place{task.Queue, task.Saga.Undo})
 }
 
 func (p *Participant) handle(ctx context.Context, j *job) (outcome, error) {

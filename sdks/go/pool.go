@@ -16,6 +16,8 @@ type pool interface {
 	begin(ctx context.Context, level sql.IsolationLevel) (session, error)
 	// txType is the type of a session's tx.
 	txType() reflect.Type
+	// size returns the application's pool, and its most connections: 0 if it shows no limit.
+	size() (identity any, connections int)
 }
 
 // A session is a connection with its transaction.
@@ -38,6 +40,8 @@ type sqlPool struct{ db *sql.DB }
 
 func (sqlPool) txType() reflect.Type { return reflect.TypeFor[*sql.Tx]() }
 
+func (p sqlPool) size() (any, int) { return p.db, p.db.Stats().MaxOpenConnections }
+
 func (p sqlPool) begin(ctx context.Context, level sql.IsolationLevel) (_ session, err error) {
 	// Unlike the pool's BeginTx, that of a connection does not pass over one that the server has closed.
 	for range 1 + p.db.Stats().Idle {
@@ -46,6 +50,13 @@ func (p sqlPool) begin(ctx context.Context, level sql.IsolationLevel) (_ session
 			return nil, err
 		}
 		if s.open, err = s.conn.BeginTx(ctx, &sql.TxOptions{Isolation: level}); err == nil {
+			// The rollback of database/sql waits for a statement that has no context. pgx cancels that when its socket closes.
+			_ = s.conn.Raw(func(conn any) error {
+				if socket := socketOf(conn); socket != nil {
+					s.keepSocket = context.AfterFunc(ctx, func() { socket.Close() })
+				}
+				return nil
+			})
 			return s, nil
 		}
 		s.release(false)
@@ -53,9 +64,29 @@ func (p sqlPool) begin(ctx context.Context, level sql.IsolationLevel) (_ session
 	return nil, err
 }
 
+// socketOf returns the socket of a connection of pgx's driver, or nil. Reflection spares other programs the dependency on pgx.
+func socketOf(driverConn any) net.Conn {
+	conn := resultOf(reflect.ValueOf(driverConn).MethodByName("Conn"))
+	if pgConn, ok := resultOf(conn.MethodByName("PgConn")).Interface().(interface{ Conn() net.Conn }); ok {
+		return pgConn.Conn()
+	}
+	return nil
+}
+
+// resultOf calls a getter. If there is none, or it gives nil, the result is a value without methods.
+func resultOf(method reflect.Value) reflect.Value {
+	if method.IsValid() && method.Type().NumIn() == 0 && method.Type().NumOut() == 1 {
+		if result := method.Call(nil)[0]; !result.IsZero() {
+			return result
+		}
+	}
+	return reflect.ValueOf(struct{}{})
+}
+
 type sqlSession struct {
-	conn *sql.Conn
-	open *sql.Tx
+	conn       *sql.Conn
+	open       *sql.Tx
+	keepSocket func() bool // as in a pgxSession; nil with another driver
 }
 
 func (s sqlSession) tx() any { return s.open }
@@ -76,14 +107,14 @@ func (s sqlSession) rollback(context.Context) error { return s.open.Rollback() }
 func (s sqlSession) wasOnlyBusy() bool { return s.open.Rollback() == nil }
 
 func (s sqlSession) release(reuse bool) {
-	if !reuse {
+	if s.keepSocket != nil && !s.keepSocket() || !reuse {
 		_ = s.conn.Raw(func(any) error { return driver.ErrBadConn })
 	}
 	s.conn.Close()
 }
 
 // NewPgxInbox returns an inbox in a *pgxpool.Pool. Its handlers get a pgx.Tx: see [WorkPgx], [StepPgx] and [UndoPgx]. Allow the
-// pool as many connections as there are handlers.
+// pool more connections than there are handlers: workers leave one to the application.
 //
 // The compiler infers the type parameters. They stand for pgx's types, so that other programs need not depend on pgx.
 func NewPgxInbox[
@@ -130,15 +161,24 @@ func NewPgxInbox[
 			},
 		}, nil
 	}
-	return &PostgresInbox{pool: &pgxPool{acquire: acquire, tx: reflect.TypeFor[X]()}}
+	return &PostgresInbox{pool: &pgxPool{given: pool, acquire: acquire, tx: reflect.TypeFor[X]()}}
 }
 
 type pgxPool struct {
+	given   any
 	acquire func(context.Context) (*pgxSession, error)
 	tx      reflect.Type
 }
 
 func (p *pgxPool) txType() reflect.Type { return p.tx }
+
+func (p *pgxPool) size() (any, int) {
+	given := reflect.ValueOf(p.given)
+	if stat, ok := resultOf(given.MethodByName("Stat")).Interface().(interface{ MaxConns() int32 }); ok && given.Comparable() {
+		return p.given, int(stat.MaxConns())
+	}
+	return nil, 0
+}
 
 func (p *pgxPool) begin(ctx context.Context, level sql.IsolationLevel) (session, error) {
 	s, err := p.acquire(ctx)

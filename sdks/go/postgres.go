@@ -41,8 +41,8 @@ type PostgresInbox struct {
 	pool pool
 }
 
-// NewPostgresInbox returns an inbox in a PostgreSQL database, opened with a driver such as pgx's. Allow the pool as many
-// connections as there are handlers.
+// NewPostgresInbox returns an inbox in a PostgreSQL database, opened with a driver such as pgx's. Allow the pool more
+// connections than there are handlers: workers leave one to the application.
 func NewPostgresInbox(db *sql.DB) *PostgresInbox { return &PostgresInbox{pool: sqlPool{db}} }
 
 // PostgreSQL's isolation levels, from the weakest.

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	random "math/rand/v2"
+	"strconv"
 	"strings"
 	"time"
 
@@ -43,6 +44,10 @@ type request struct {
 	failed func(*Error)
 	// retries, if set, is that of an item that may have had attempts in shared calls. It replaces timeout.
 	retries *retries
+	// shared is the number of sends, publishes or starts that it merges, for the server's quotas.
+	shared int
+	// divisible ends the call at any refusal that one of its items may have caused, so that the others need not wait.
+	divisible bool
 
 	inDoubt bool      // an attempt may have taken effect
 	sentAt  time.Time // of the last attempt
@@ -81,6 +86,9 @@ func (c *Client) do(ctx context.Context, r *request) error {
 			}
 		}
 		c.log().DebugContext(ctx, "ticketrail: an attempt failed", "method", r.method, "error", failed)
+		if r.divisible && (failed.Reason == "DISK_LOW" || failed.Reason == "UPGRADING" || failed.Reason == "PERMISSION_DENIED") {
+			failed.final = true
+		}
 		if r.failed != nil {
 			r.failed(failed)
 		}
@@ -105,6 +113,7 @@ type retries struct {
 	overdue             error // the cause of an error for missing the deadline, if that is the caller's
 	failures            int
 	last                *Error
+	onNoRoom            func() // if set, hears of each wait for room
 }
 
 func newRetries(ctx context.Context, began time.Time, timeout time.Duration) *retries {
@@ -128,6 +137,9 @@ func (c *Client) backOff(ctx context.Context, t *retries, failed *Error, inDoubt
 			t.last.Text += " (addresses: " + strings.Join(c.routes.addresses, ", ") + ")"
 		}
 		return false
+	}
+	if t.onNoRoom != nil && failed.lacksRoom() {
+		t.onNoRoom()
 	}
 	t.failures++
 	pause := failed.RetryAfter + random.N(min(backoffBase<<min(t.failures, 8), backoffCap))
@@ -199,6 +211,9 @@ func (c *Client) attempt(ctx context.Context, r *request, wait time.Duration, de
 	}
 	limited, cancel := context.WithTimeout(routes.outgoing(ctx), timeout)
 	defer cancel()
+	if r.shared > 0 {
+		limited = metadata.AppendToOutgoingContext(limited, "ticketrail-shared", strconv.Itoa(r.shared))
+	}
 	a, err := routes.begin(wait, cancel)
 	if err != nil {
 		return nil, err
@@ -216,6 +231,9 @@ func (c *Client) attempt(ctx context.Context, r *request, wait time.Duration, de
 	sent := reached.Addr != nil
 	if !sent {
 		failed = &Error{Kind: ErrUnavailable, Text: answer.Message()}
+	} else if failed.Reason == "" && r.id != nil && r.method != wire.MethodReceive {
+		// Of the other calls, it is the answer that can be too large.
+		failed = cmp.Or(tooLarge(answer, proto.Size(r.in)), failed)
 	}
 	// A long poll ends with PERMISSION_DENIED if its token is revoked.
 	if (failed.Reason == "UNAUTHENTICATED" || failed.Reason == "PERMISSION_DENIED") && routes.renew(a.node, r.sentAt) {

@@ -10,28 +10,36 @@ import (
 	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
 )
 
-const maxBatchBytes = 1 << 20
+// A worker that cannot settle says so after this time, and then once in a while.
+const (
+	warnAfter = 3 * time.Second
+	warnEvery = 30 * time.Second
+)
 
 // sendVerdicts sends the verdicts in batches. A batch has those that came while the last one was on its way.
 func (w *worker) sendVerdicts() {
+	var next *job // begins the next batch
 	for {
-		var batch []*job
-		select {
-		case j := <-w.verdicts:
-			batch = append(batch, j)
-		case <-w.alive.Done():
-			return
-		}
-		if w.concurrency > 1 {
-			time.Sleep(linger)
-		}
-	fill:
-		for size := proto.Size(batch[0].verdict); len(batch) < maxBatch && size < maxBatchBytes; {
+		if next == nil {
 			select {
-			case j := <-w.verdicts:
-				batch, size = append(batch, j), size+proto.Size(j.verdict)
+			case next = <-w.verdicts:
+			case <-w.alive.Done():
+				return
+			}
+			if w.concurrency > 1 {
+				time.Sleep(linger)
+			}
+		}
+		var batch []*job
+		for size := 0; next != nil && len(batch) < maxBatch; {
+			if size += proto.Size(next.verdict) + itemFraming; size > maxMergedBytes && len(batch) > 0 {
+				break
+			}
+			batch = append(batch, next)
+			select {
+			case next = <-w.verdicts:
 			default:
-				break fill
+				next = nil
 			}
 		}
 		w.settleBatch(batch)
@@ -46,7 +54,7 @@ func (w *worker) settleBatch(jobs []*job) {
 		for i, j := range jobs {
 			verdicts[i] = j.verdict
 		}
-		results, err := w.settleCall(verdicts, defaultCallTimeout)
+		results, err := w.settleCall(jobs[0], verdicts, true)
 		if err != nil && !isTransient(err) {
 			// One verdict may have caused the refusal of all.
 			for _, j := range jobs {
@@ -60,12 +68,18 @@ func (w *worker) settleBatch(jobs []*job) {
 			if err == nil && results[i].GetError() != nil {
 				failed = fromItem(results[i].GetError())
 			}
-			if failed == nil {
+			switch {
+			case failed == nil:
 				done = append(done, j)
-			} else if Reason(failed) == "RATE_LIMITED" && err == nil || w.worthRetrying(j, failed) {
+			case err == nil && Reason(failed) == "RATE_LIMITED":
 				again = append(again, j)
-			} else {
+			case !w.worthRetrying(j, failed):
 				w.finish(j, failed)
+			case err == nil:
+				// Here, it would hold up the verdicts behind it.
+				go w.settleAlone(j, j.verdict)
+			default:
+				again = append(again, j)
 			}
 		}
 		w.update(func() {
@@ -84,7 +98,7 @@ func (w *worker) settleBatch(jobs []*job) {
 func (w *worker) settleAlone(j *job, verdict *wire.Settlement) {
 	j.fillIn(verdict)
 	for {
-		results, err := w.settleCall([]*wire.Settlement{verdict}, defaultCallTimeout)
+		results, err := w.settleCall(j, []*wire.Settlement{verdict}, false)
 		if err == nil && results[0].GetError() != nil {
 			err = fromItem(results[0].GetError())
 		}
@@ -93,6 +107,7 @@ func (w *worker) settleAlone(j *job, verdict *wire.Settlement) {
 			verdict = plain
 			j.fillIn(verdict)
 		} else if w.worthRetrying(j, err) {
+			w.cannotSettle(j, err)
 			sleep(w.alive, keepEvery)
 		} else {
 			w.finish(j, err)
@@ -105,13 +120,20 @@ func (w *worker) settleAlone(j *job, verdict *wire.Settlement) {
 // they can never succeed.
 func (w *worker) settleWithCommit(j *job, commit *wire.CommitRequest) {
 	commit.Settle = slices.Concat([]*wire.Settlement{j.verdict}, commit.Settle)
+	ctx := w.committing
+	w.mu.Lock()
+	if j.outlives {
+		ctx = w.alive
+	}
+	w.mu.Unlock()
 	for {
-		_, err := w.client.commit(w.committing, commit)
+		_, err := w.client.commit(ctx, commit)
 		var refusal *Error
 		switch {
-		case err != nil && w.committing.Err() != nil:
+		case err != nil && ctx.Err() != nil:
 			w.settleAlone(j, release())
 		case !errors.Is(err, ErrRefused) && w.worthRetrying(j, err):
+			w.cannotSettle(j, err)
 			sleep(w.alive, keepEvery)
 			continue
 		case err == nil, Reason(err) == "LEASE_LOST", isTransient(err) && !errors.Is(err, ErrRefused):
@@ -138,9 +160,15 @@ func (w *worker) failCommit(j *job, err *TaskError) {
 	w.settleAlone(j, f.settlement())
 }
 
-func (w *worker) settleCall(settlements []*wire.Settlement, timeout time.Duration) ([]*wire.SettleResult, error) {
+func (w *worker) settleCall(oldest *job, settlements []*wire.Settlement, divisible bool) ([]*wire.SettleResult, error) {
 	in, out := &wire.SettleRequest{RequestId: newRequestID(), Settlements: settlements}, &wire.SettleResponse{}
-	r := &request{method: wire.MethodSettle, in: in, out: out, id: in.RequestId, timeout: timeout}
+	r := &request{method: wire.MethodSettle, in: in, out: out, id: in.RequestId, timeout: defaultCallTimeout, divisible: divisible}
+	r.failed = func(err *Error) {
+		if !err.final {
+			// The call may still change its error.
+			w.cannotSettle(oldest, errors.New(err.Error()))
+		}
+	}
 	if err := w.client.do(w.alive, r); err != nil {
 		return nil, err
 	}
@@ -148,6 +176,20 @@ func (w *worker) settleCall(settlements []*wire.Settlement, timeout time.Duratio
 		return nil, unexpected("a result for each settlement")
 	}
 	return out.Results, nil
+}
+
+// cannotSettle notes a failure after which the job's verdict is sent again.
+func (w *worker) cannotSettle(j *job, err error) {
+	w.mu.Lock()
+	w.settleFailure = err
+	isDue := !j.settled && time.Since(j.decidedAt) >= warnAfter && time.Since(w.settleWarnedAt) >= warnEvery
+	if isDue {
+		w.settleWarnedAt = time.Now()
+	}
+	w.mu.Unlock()
+	if isDue {
+		w.client.log().Warn("ticketrail: the worker cannot settle, and keeps trying", "queue", j.queue, "error", err)
+	}
 }
 
 func (w *worker) worthRetrying(j *job, err error) bool {

@@ -24,8 +24,12 @@ const (
 	leastToGather = 100 * time.Millisecond
 	// An item waits this much beyond the call timeout for its call, which may know that nothing was sent.
 	callGrace = 100 * time.Millisecond
-	// A larger item goes alone, so that a full call stays below the server's limit of 4 MiB.
+	// A larger item goes alone.
 	maxItemBytes = 32 << 10
+	// The most bytes of items in any merged call: well below the 1 MiB that proxies allow by default.
+	maxMergedBytes = 256 << 10
+	// The most that tags, lengths and a duration add to a settlement or an extension.
+	itemFraming = 32
 )
 
 // An itemResult is the server's result for one message, event or start.
@@ -56,6 +60,7 @@ type gathering[R itemResult] struct {
 
 type sharedCall[R itemResult] struct {
 	items []*item
+	bytes int
 	timer *time.Timer
 	done  chan struct{}
 	// Once done is closed, either of these says how the call has ended. If neither does, no item was sent.
@@ -116,7 +121,9 @@ func (s *sharing[R]) send(
 		own := &item{ctx: ctx, deadline: t.deadline, encoded: encoded, index: -1}
 		g, call := s.enter(destination, own)
 		if call == nil {
-			defer s.ended(g)
+			// A send that waits for room is not in flight: it would make those of other keys gather.
+			t.onNoRoom = sync.OnceFunc(func() { s.ended(g) })
+			defer t.onNoRoom()
 			return alone(t)
 		}
 		c.warnInTransaction(ctx, method)
@@ -130,7 +137,7 @@ func (s *sharing[R]) send(
 			}
 			return none, failed
 		}
-		if failed.final {
+		if failed.final || failed.lacksRoom() {
 			break
 		}
 		// The items gather again. Sent alone, they could swamp a cluster that is recovering.
@@ -194,6 +201,9 @@ func (s *sharing[R]) enter(destination string, own *item) (*gathering[R], *share
 		g.inFlight++
 		return g, nil
 	}
+	if g.next != nil && g.next.bytes+len(own.encoded) > maxMergedBytes {
+		s.begin(g)
+	}
 	if g.next == nil {
 		call := &sharedCall[R]{done: make(chan struct{})}
 		call.timer = time.AfterFunc(s.gatherFor, func() {
@@ -206,6 +216,7 @@ func (s *sharing[R]) enter(destination string, own *item) (*gathering[R], *share
 		g.next = call
 	}
 	call := g.next
+	call.bytes += len(own.encoded)
 	if call.items = append(call.items, own); len(call.items) == s.maxItems {
 		s.begin(g)
 	}
@@ -230,14 +241,15 @@ func (s *sharing[R]) begin(g *gathering[R]) {
 	g.next = nil
 	g.inFlight++
 	go func() {
-		call.results, call.failed = s.deliver(g.destination, call.items)
-		s.ended(g)
+		ended := sync.OnceFunc(func() { s.ended(g) })
+		call.results, call.failed = s.deliver(g.destination, call.items, ended)
+		ended()
 		close(call.done)
 	}()
 }
 
 // deliver makes a shared call. It has one attempt, and is repeated only while its outcome is unknown.
-func (s *sharing[R]) deliver(destination string, items []*item) ([]R, *Error) {
+func (s *sharing[R]) deliver(destination string, items []*item, onNoRoom func()) ([]R, *Error) {
 	r, read := s.newRequest(destination)
 	if checkSendable(r.in) != nil {
 		return nil, nil
@@ -263,6 +275,7 @@ func (s *sharing[R]) deliver(destination string, items []*item) ([]R, *Error) {
 
 	ctx := context.Background()
 	t := newRetries(ctx, time.Now(), time.Until(deadline))
+	r.shared, t.onNoRoom = len(items), onNoRoom
 	for {
 		failed, err := s.client.attempt(ctx, r, 0, deadline)
 		if err != nil {
@@ -275,11 +288,13 @@ func (s *sharing[R]) deliver(destination string, items []*item) ([]R, *Error) {
 			if !r.inDoubt || settles(results, position) {
 				return results, nil
 			}
-			refusal := results[0].GetError()
-			failed = &Error{Kind: ErrRefused, Text: refusal.GetMessage(), RetryAfter: refusal.GetRetryAfter().AsDuration()}
+			failed = fromItem(results[0].GetError())
+			failed.final = false
 		}
 		s.client.log().Debug("ticketrail: an attempt failed", "method", r.method, "items", len(items), "error", failed)
-		if r.inDoubt = r.inDoubt || failed.Kind == ErrUnknown; !r.inDoubt {
+		// This refusal depends only on the request, so the server has given it to each earlier attempt too.
+		isInvalid := failed.Reason == "INVALID" && failed.settlesDoubt()
+		if r.inDoubt = r.inDoubt || failed.Kind == ErrUnknown; !r.inDoubt || isInvalid {
 			return nil, failed
 		}
 		if failed.final || !s.client.backOff(ctx, t, failed, true) ||

@@ -435,3 +435,53 @@ func TestClosingEndsWhatGathers(t *testing.T) {
 	b.fails(gathers, errClosed)
 	b.sendsNoMore(maxInFlight - 1)
 }
+
+func TestInvalidAfterDoubtLetsItemsGoAlone(t *testing.T) {
+	b := newBusyClient(t)
+	ended := b.gather(b.ctx, "good")
+	b.endOneCall()
+	b.expect("good").answer <- errLostAnswer
+	b.expect("good").answer <- refusal(codes.InvalidArgument, "INVALID")
+	b.expect("good").answer <- stored(inLog, "g")
+	b.succeeds(ended, "g")
+}
+
+// What gRPC reports behind nginx.
+var errHTTP413 = status.Error(codes.Unknown, "unexpected HTTP status code received from server: 413 (Request Entity Too Large)")
+
+func TestARefusalForSizeIsCertainUnlessAnAttemptIsInDoubt(t *testing.T) {
+	for kind, first := range map[error]error{ErrRefused: errHTTP413, ErrUnknown: errLostAnswer} {
+		t.Run(kind.Error(), func(t *testing.T) {
+			b := newBusyClient(t)
+			ended := b.gather(b.ctx, "item")
+			b.endOneCall()
+			b.expect("item").answer <- first
+			b.expect("item").answer <- errHTTP413
+			b.fails(ended, kind)
+			b.sendsNoMore(maxInFlight - 1)
+		})
+	}
+}
+
+func TestACallIsFullAt256KiBAndCountsItsItems(t *testing.T) {
+	b := newBusyClient(t)
+	for range 9 {
+		b.send(b.ctx, make([]byte, 30<<10))
+	}
+	r := await(b, "a full call", b.requests)
+	same(t, "its items", []any{len(r.in.(*wire.EnqueueRequest).Messages), r.metadata.Get("ticketrail-shared")}, []any{8, []string{"8"}})
+}
+
+func TestASendThatWaitsForRoomIsNotInFlight(t *testing.T) {
+	b := newBusyClient(t)
+	b.endOneCall()
+	waits := b.send(b.ctx, []byte("waits"))
+	b.expect("waits").answer <- stored(inLog, noRoom)
+	again := b.expect("waits")
+	other := b.send(b.ctx, []byte("other"))
+	b.expect("other").answer <- stored(inLog, "o")
+	b.succeeds(other, "o")
+	again.answer <- stored(inLog, "w")
+	b.succeeds(waits, "w")
+	b.sendsNoMore(maxInFlight - 1)
+}

@@ -14,7 +14,7 @@ const (
 	WorkerWorking WorkerState = "working"
 	// WorkerDisconnected means that its receives fail, and it keeps trying.
 	WorkerDisconnected WorkerState = "disconnected"
-	// WorkerStalled means that all its handlers are past their timeout.
+	// WorkerStalled means that all its handlers, or all that hold its pool's connections, are past their timeout.
 	WorkerStalled WorkerState = "stalled"
 	// WorkerDraining means that it receives no more, and waits for its handlers.
 	WorkerDraining WorkerState = "draining"
@@ -45,7 +45,7 @@ func (w *worker) report() {
 	switch {
 	case w.ending != "":
 		state = w.ending
-	case w.overdue >= w.concurrency:
+	case w.overdue >= w.concurrency, w.connections.allOverdue():
 		state = WorkerStalled
 	case w.disconnected:
 		state = WorkerDisconnected
@@ -60,5 +60,5 @@ func (w *worker) report() {
 
 // isHung reports that no slot can be expected to become free again. The worker's lock must be held.
 func (w *worker) isHung() bool {
-	return w.state == WorkerStalled && time.Since(w.stateSince) >= max(5*w.timeout, 5*time.Second)
+	return w.state == WorkerStalled && w.overdue > 0 && time.Since(w.stateSince) >= max(5*w.timeout, 5*time.Second)
 }

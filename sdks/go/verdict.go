@@ -77,7 +77,7 @@ func Unavailable(cause error) *TaskError {
 }
 
 // After returns a copy with a delay. For [Retry], it replaces the queue's backoff. For [Unavailable], the message is held
-// for at least that long.
+// for at least that long, and so is its key if the queue has keys.
 func (e *TaskError) After(delay time.Duration) *TaskError {
 	changed := *e
 	delay = min(max(delay, 0), maxDelay)

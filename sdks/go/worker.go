@@ -1,6 +1,7 @@
 package ticketrail
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -43,6 +44,8 @@ type workerSettings struct {
 	marks                 bool // the worker writes processed markers
 	markerRetention       *time.Duration
 	isolation             sql.IsolationLevel
+	pool                  pool             // nil unless a handler runs in the inbox's transaction
+	inTransaction         func(*Task) bool // whether the handler of this message does
 }
 
 // WithConcurrency sets how many handlers run at a time, from 1 to 5,000. The default is 8.
@@ -55,7 +58,8 @@ func WithConcurrency(handlers int) WorkerOption {
 func WithLease(lease time.Duration) WorkerOption { return func(s *workerSettings) { s.lease = lease } }
 
 // WithTimeout sets the deadline of each handler's context. When it passes, the message is retried with the code TIMEOUT, and
-// the handler keeps its slot until it returns. If no handler does, the worker ends with [ErrStalled].
+// the handler keeps its slot until it returns. If no handler does, the worker ends with [ErrStalled]. A lease that a max_leased
+// counts is kept until the handler returns, and the message is retried only then.
 //
 // For [Work] the default is none; if the queue names a dependency, a timeout counts as [Unavailable]. For [WorkTx] and a
 // [Participant] the default is 60 s, and a step must have no effect after it.
@@ -101,7 +105,8 @@ func (s *workerSettings) apply(options []WorkerOption) error {
 //
 // When ctx ends, as with [os/signal.NotifyContext], Work stops gracefully and returns nil. That takes at most 6 s more than
 // the drain time. It waits for a cluster that is unavailable, and returns an error only for a wrong setting, for the server's
-// refusal, such as that of a wrong token, or for handlers that all hang.
+// refusal, such as that of a wrong token, or for handlers that all hang. If a handler is still running then, and a max_leased
+// counts its lease, that lease is kept until the handler returns or the client is closed.
 func Work[T, O any](
 	ctx context.Context, client *Client, queue string, handler func(context.Context, T, *Task) (O, error),
 	options ...WorkerOption,
@@ -113,7 +118,7 @@ func Work[T, O any](
 	if settings.isolation != sql.LevelDefault {
 		return invalid("expected WithIsolation only for handlers in the inbox's transaction, but Work has none; use WorkTx")
 	}
-	return runWorker(ctx, client, []string{queue}, settings, func(ctx context.Context, j *job) (outcome, error) {
+	return runWorker(ctx, client, oneQueue(queue), settings, func(ctx context.Context, j *job) (outcome, error) {
 		return j.timed(ctx, newDeadline(settings.timeout), func(ctx context.Context) (outcome, error) {
 			return invoke(ctx, client, j.body, j.task, func(body T) (O, error) { return handler(ctx, body, j.task) })
 		})
@@ -123,9 +128,10 @@ func Work[T, O any](
 // A worker receives messages, and runs a job for each.
 type worker struct {
 	workerSettings
-	client *Client
-	queues []string
-	handle func(context.Context, *job) (outcome, error)
+	client      *Client
+	order       queueOrder // only the goroutine that receives uses it
+	connections *connections
+	handle      func(context.Context, *job) (outcome, error)
 
 	running    context.Context // ends when the worker is asked to stop
 	stop       context.CancelCauseFunc
@@ -133,16 +139,19 @@ type worker struct {
 	committing context.Context // ends when commits that still wait are given up, and their messages released
 	alive      context.Context // ends when the last requests are given up
 	verdicts   chan *job
-	changed    chan struct{} // tells the one who waits that busy or jobs has shrunk
+	changed    chan struct{} // tells the one who waits that a slot or a connection is free, or a job has ended
 
-	mu   sync.Mutex
-	busy int               // slots that are taken
-	jobs map[*job]struct{} // that are not settled
+	mu                sync.Mutex
+	busy              int               // slots that are taken
+	jobs              map[*job]struct{} // that are not settled
+	unavailableInARow int
+	settleFailure     error // the latest
+	settleWarnedAt    time.Time
 	health
 }
 
 func runWorker(
-	ctx context.Context, client *Client, queues []string, settings workerSettings,
+	ctx context.Context, client *Client, order queueOrder, settings workerSettings,
 	handle func(context.Context, *job) (outcome, error),
 ) error {
 	running, stop := context.WithCancelCause(ctx)
@@ -153,10 +162,12 @@ func runWorker(
 	committing, endCommits := context.WithCancel(alive)
 	defer endCommits()
 	w := &worker{
-		workerSettings: settings, client: client, queues: queues, handle: handle,
+		workerSettings: settings, client: client, order: order, handle: handle,
 		running: running, stop: stop, handling: handling, committing: committing, alive: alive,
 		verdicts: make(chan *job, heldPerSlot*settings.concurrency), changed: make(chan struct{}, 1), jobs: map[*job]struct{}{},
 	}
+	w.connections = joinPool(settings.pool, w)
+	defer w.connections.leave(w)
 	w.update(func() {})
 	defer w.update(func() { w.ending = WorkerStopped })
 	// With two senders, one request that hangs does not hold up all acks.
@@ -165,8 +176,14 @@ func runWorker(
 		background.Add(1)
 		go func() { defer background.Done(); loop() }()
 	}
-	defer background.Wait()
-	defer abandon()
+	defer func() {
+		if len(w.held()) > 0 {
+			go func() { w.awaitOutliving(); abandon() }()
+			return
+		}
+		abandon()
+		background.Wait()
+	}()
 
 	open, err := w.receive()
 	stop(nil)
@@ -184,14 +201,43 @@ func runWorker(
 	flushed := time.Now().Add(flushTime)
 	defer time.AfterFunc(flushTime-2*graceTime, endCommits).Stop()
 	for _, j := range w.held() {
-		j.decide(release(), nil)
+		w.update(func() { j.outlives = j.counted && j.begun && j.verdict == nil })
+		if !j.outlives {
+			j.decide(release(), nil)
+		}
 	}
 	<-recovered
-	if !w.await(alive, time.Until(flushed), func() bool { return len(w.jobs) == 0 }) {
-		client.log().Warn("ticketrail: the worker stops with messages that are not settled; they will be delivered again",
-			"messages", len(w.held()))
-	}
+	w.flush(flushed)
 	return err
+}
+
+// flush waits for the last settlements, and gives up those that are not answered by the deadline.
+func (w *worker) flush(deadline time.Time) {
+	var unsettled []*job
+	var cause error
+	if w.await(w.alive, time.Until(deadline), func() bool {
+		unsettled, cause = unsettled[:0], w.settleFailure
+		for j := range w.jobs {
+			if !j.outlives || j.verdict != nil {
+				unsettled = append(unsettled, j)
+			}
+		}
+		return len(unsettled) == 0
+	}) {
+		return
+	}
+	w.client.log().Warn("ticketrail: the worker stops with messages that are not settled; they will be delivered again",
+		"messages", len(unsettled), "error", cmp.Or(cause, context.DeadlineExceeded))
+	for _, j := range unsettled {
+		w.update(j.end)
+	}
+}
+
+// awaitOutliving waits until the jobs that have outlived the worker are settled, or the client is closed.
+func (w *worker) awaitOutliving() {
+	for ended := false; !ended && !w.client.lanes.isClosed(); {
+		ended = w.await(w.alive, keepEvery, func() bool { return len(w.jobs) == 0 })
+	}
 }
 
 // receive starts jobs until the worker is asked to stop. It returns a request that may have leased messages, if there is one.
@@ -210,7 +256,7 @@ func (w *worker) receive() (open *request, _ error) {
 					warned = true
 					w.update(func() { w.disconnected = true })
 					w.client.log().Warn("ticketrail: the worker cannot receive, and keeps trying",
-						"queue", w.queues[0], "error", err.Text)
+						"queue", w.order.queues[len(w.order.queues)-1].name, "error", err.Text)
 				}
 			}
 		}
@@ -232,8 +278,9 @@ func (w *worker) receive() (open *request, _ error) {
 }
 
 func (w *worker) newReceive(messages int) *request {
+	queues := w.order.next()
 	in := &wire.ReceiveRequest{
-		RequestId: newRequestID(), Namespace: w.client.namespace, Queue: w.queues[0], MoreQueues: w.queues[1:],
+		RequestId: newRequestID(), Namespace: w.client.namespace, Queue: queues[0], MoreQueues: queues[1:],
 		MaxMessages: uint32(messages), Lease: optionalDuration(w.lease), Worker: w.name,
 	}
 	return &request{
@@ -258,17 +305,18 @@ func (w *worker) recoverReceive(open *request) {
 func (w *worker) awaitSlots() (free int) {
 	atLeast := func(slots int) func() bool {
 		return func() bool {
-			free = min(w.concurrency-w.busy, heldPerSlot*w.concurrency-len(w.jobs), maxBatch)
+			free = min(w.concurrency-w.busy, heldPerSlot*w.concurrency-len(w.jobs), w.connections.room(), maxBatch)
 			return free >= slots
 		}
 	}
-	for !w.await(w.running, time.Hour, atLeast(1)) {
-		if w.running.Err() != nil {
-			return 0
+	for w.running.Err() == nil {
+		if w.await(w.running, time.Hour, atLeast(1)) {
+			// Another worker may take the free connections meanwhile. Asking for none would let it starve this one.
+			w.await(w.running, linger, atLeast(min(w.concurrency, w.connections.room(), maxBatch)))
+			return max(free, 1)
 		}
 	}
-	w.await(w.running, linger, atLeast(min(w.concurrency, maxBatch)))
-	return free
+	return 0
 }
 
 // accept starts a job for each message of a reply. The leases are kept before any handler runs.
@@ -277,7 +325,11 @@ func (w *worker) accept(received *request) {
 	leasedAt := received.sentAt.Add(min(reply.Waited.AsDuration(), time.Since(received.sentAt)))
 	jobs := make([]*job, len(reply.Deliveries))
 	for i, delivery := range reply.Deliveries {
+		w.order.note(delivery)
 		jobs[i] = w.newJob(delivery, leasedAt)
+		if w.connections != nil && w.inTransaction(jobs[i].task) {
+			w.connections.take(jobs[i])
+		}
 	}
 	w.update(func() {
 		w.disconnected = false
@@ -297,6 +349,10 @@ func (w *worker) update(change func()) {
 	change()
 	w.report()
 	w.mu.Unlock()
+	w.wake()
+}
+
+func (w *worker) wake() {
 	select {
 	case w.changed <- struct{}{}:
 	default:

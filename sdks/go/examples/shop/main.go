@@ -57,9 +57,9 @@ func run(args []string) error {
 		return err
 	}
 	defer db.Close()
-	// One for each handler of the two workers.
-	db.SetMaxOpenConns(16)
-	db.SetMaxIdleConns(16)
+	// One for each handler of the two workers, and a few for the rest.
+	db.SetMaxOpenConns(20)
+	db.SetMaxIdleConns(20)
 	client, err := ticketrail.NewClient()
 	if err != nil {
 		return err

@@ -1,0 +1,211 @@
+package ticketrail
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
+)
+
+// A workerNode is a mock that delivers some messages. Its transcript has what it has accepted, and the client's log.
+type workerNode struct {
+	t          *testing.T
+	client     *Client
+	mu         sync.Mutex
+	transcript strings.Builder
+}
+
+func delivery(name string) *wire.Delivery {
+	return &wire.Delivery{Message: &wire.Message{Body: []byte(name)}, LeaseToken: []byte(name), LeaseRemaining: durationpb.New(time.Hour)}
+}
+
+func newWorkerNode(t *testing.T, refuse func(proto.Message) error, deliveries ...*wire.Delivery) *workerNode {
+	t.Parallel()
+	n := &workerNode{t: t}
+	n.client = clientOf(t, mockNode(t, methods{
+		wire.MethodReceive: answer(func(ctx context.Context, in *wire.ReceiveRequest) (proto.Message, error) {
+			n.mu.Lock()
+			given := deliveries[:min(len(deliveries), int(in.MaxMessages))]
+			deliveries = deliveries[len(given):]
+			n.mu.Unlock()
+			if len(given) == 0 {
+				sleep(ctx, in.Wait.AsDuration())
+			}
+			return &wire.ReceiveResponse{Deliveries: given}, nil
+		}),
+		wire.MethodSettle: answer(func(_ context.Context, in *wire.SettleRequest) (proto.Message, error) {
+			if err := refuse(in); err != nil {
+				return nil, err
+			}
+			out := &wire.SettleResponse{}
+			for _, s := range in.Settlements {
+				verdict := strings.TrimPrefix(fmt.Sprintf("%T", s.Verdict), "*wire.Settlement_")
+				fmt.Fprintf(n, "settled %s: %s %s\n", s.LeaseToken, verdict, s.GetRetry().GetCode())
+				out.Results = append(out.Results, &wire.SettleResult{})
+			}
+			return out, nil
+		}),
+		wire.MethodExtend: answer(func(_ context.Context, in *wire.ExtendRequest) (proto.Message, error) {
+			if err := refuse(in); err != nil {
+				return nil, err
+			}
+			out, extended := &wire.ExtendResponse{}, &wire.Extended{LeaseRemaining: durationpb.New(time.Hour)}
+			for _, e := range in.Extensions {
+				fmt.Fprintf(n, "extended %s\n", e.LeaseToken)
+				out.Results = append(out.Results, &wire.ExtendResult{Outcome: &wire.ExtendResult_Extended{Extended: extended}})
+			}
+			return out, nil
+		}),
+	}))
+	n.client.logger = slog.New(slog.NewTextHandler(n, nil))
+	return n
+}
+
+func refuseNothing(proto.Message) error { return nil }
+
+func (n *workerNode) Write(text []byte) (int, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.transcript.Write(text)
+}
+
+func (n *workerNode) count(text string) int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return strings.Count(n.transcript.String(), text)
+}
+
+func (n *workerNode) await(text string, times int) {
+	n.t.Helper()
+	for tick, deadline := time.Tick(10*time.Millisecond), time.Now().Add(time.Minute); n.count(text) < times; {
+		if (<-tick).After(deadline) {
+			n.t.Fatalf("expected %q %d times, but got it %d times", text, times, n.count(text))
+		}
+	}
+}
+
+// work runs a worker until stop is called or the test ends.
+func (n *workerNode) work(handler func(context.Context, string, *Task) (any, error), options ...WorkerOption) (stop func()) {
+	ctx, cancel := context.WithCancel(n.t.Context())
+	ended := make(chan error)
+	go func() { ended <- Work(ctx, n.client, "orders", handler, append(options, WithDrain(0))...) }()
+	stop = sync.OnceFunc(func() { cancel(); same(n.t, "the worker's error", <-ended, nil) })
+	n.t.Cleanup(stop)
+	return stop
+}
+
+func TestACountedLeaseOutlastsTheTimeout(t *testing.T) {
+	counted, old, rated := delivery("counted"), delivery("old"), delivery("rated")
+	counted.Limited, counted.OwnLimitsOnly, counted.LeaseCounted = true, true, proto.Bool(true)
+	rated.Limited, rated.OwnLimitsOnly, rated.LeaseCounted = true, true, proto.Bool(false)
+	old.Limited = true
+	n, proceed := newWorkerNode(t, refuseNothing, counted, old, rated), make(chan struct{})
+	n.work(func(context.Context, string, *Task) (any, error) { <-proceed; return nil, nil }, WithTimeout(time.Second))
+	n.await("settled rated: Retry TIMEOUT", 1)
+	n.await("keeps its lease", 2)
+	same(t, "settlements while the handlers run", n.count("settled "), 1)
+	close(proceed)
+	n.await("settled counted: Retry TIMEOUT", 1)
+	n.await("settled old: Unavailable", 1)
+}
+
+func TestACountedLeaseOutlastsTheWorker(t *testing.T) {
+	counted := delivery("counted")
+	counted.Limited = true
+	n, proceed, tasks := newWorkerNode(t, refuseNothing, counted, delivery("plain")), make(chan struct{}), make(chan *Task, 2)
+	stop := n.work(func(_ context.Context, _ string, task *Task) (any, error) { tasks <- task; <-proceed; return nil, nil })
+	running := []*Task{<-tasks, <-tasks}
+	stop()
+	for _, task := range running {
+		same(t, "the error of a progress", task.ReportProgress(1), nil)
+	}
+	n.await("extended counted", 1)
+	same(t, "settlements", []int{n.count("settled plain: Release"), n.count("settled counted")}, []int{1, 0})
+	close(proceed)
+	n.await("settled counted: Ack", 1)
+}
+
+// restCounter is the context of a worker, which a slot asks for its end only when it rests.
+type restCounter struct {
+	context.Context
+	rests int
+}
+
+func (c *restCounter) Done() <-chan struct{} { c.rests++; return c.Context.Done() }
+
+func TestAHeldKeyRestsASlotOnlyIfEverythingIsDown(t *testing.T) {
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	running := &restCounter{Context: ended}
+	w := &worker{client: &Client{logger: slog.New(slog.DiscardHandler)}, running: running, handling: t.Context(), alive: ended}
+	rests := func(times int, holdsKey bool, err error) int {
+		running.rests = 0
+		for range times {
+			j := w.newJob(&wire.Delivery{HoldsKey: holdsKey}, time.Now())
+			j.begun = true
+			j.conclude(outcome{}, err)
+		}
+		return running.rests
+	}
+	down := Unavailable(errors.New("503"))
+	same(t, "rests", []int{rests(19, true, down), rests(2, true, down), rests(1, true, nil), rests(1, true, down), rests(1, false, down)},
+		[]int{0, 2, 0, 0, 1})
+}
+
+func TestUndosAndLaterStepsComeFirstAndNoneStarves(t *testing.T) {
+	var order queueOrder
+	for _, name := range []string{"refund", "ship", "charge"} {
+		order.add(name, name != "refund")
+	}
+	deliver := func(queue string, stepsBefore uint32) {
+		order.note(&wire.Delivery{Message: &wire.Message{Queue: queue}, Saga: &wire.SagaDelivery{StepsBefore: stepsBefore, Undo: queue == "refund"}})
+	}
+	same(t, "the first order", order.next(), []string{"refund", "charge", "ship"})
+	deliver("charge", 0)
+	for range fairEvery - 2 {
+		same(t, "the usual order", order.next(), []string{"refund", "ship", "charge"})
+		deliver("ship", 1)
+		deliver("refund", 0)
+	}
+	same(t, "the 16th order", order.next(), []string{"charge", "refund", "ship"})
+}
+
+func TestMergedVerdictsAndExtensionsAreSmallAndStandAlone(t *testing.T) {
+	const good = 300
+	deliveries := []*wire.Delivery{delivery("BAD")}
+	for range good {
+		deliveries = append(deliveries, delivery("good"))
+	}
+	n := newWorkerNode(t, func(in proto.Message) error {
+		switch encoded, _ := proto.Marshal(in); {
+		case len(encoded) > maxMergedBytes:
+			t.Errorf("expected a request of at most 256 KiB, but got %d bytes", len(encoded))
+		case len(encoded) > maxMergedBytes/2:
+			return status.Error(codes.ResourceExhausted, "grpc: received message larger than max")
+		case strings.Contains(string(encoded), "BAD"):
+			return refusal(codes.ResourceExhausted, "DISK_LOW")
+		}
+		return nil
+	}, deliveries...)
+	proceed := make(chan struct{})
+	n.work(func(_ context.Context, _ string, task *Task) (any, error) {
+		err := task.ReportProgress(make([]byte, maxProgressBytes))
+		<-proceed
+		return make([]byte, 8<<10), err
+	}, WithConcurrency(good+1))
+	n.await("extended good", good)
+	close(proceed)
+	n.await("settled good: Ack", good)
+	n.await(`cannot settle, and keeps trying" queue="" error="ticketrail: DISK_LOW`, 1)
+}
