@@ -84,10 +84,9 @@ export class Client {
 
   /**
    * Closes the connections once their calls have ended. A later call connects again, and workers go on. A program need not call
-   * this: an idle client does not keep it alive.
+   * this: an idle client does not keep it alive. The leases of handlers that have outlived their workers are left to expire.
    */
   close(): void {
-    this.#core.sharing.flush();
-    this.#core.rpc.close();
+    this.#core.close();
   }
 }

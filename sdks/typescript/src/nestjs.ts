@@ -1,11 +1,11 @@
 // The NestJS module. It uses only the public API, and is bundled apart, so that no other entry point loads NestJS.
 
-import { setMaxListeners } from "node:events";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { Logger, type DynamicModule, type FactoryProvider, type ModuleMetadata } from "@nestjs/common";
-import { DiscoveryModule, DiscoveryService } from "@nestjs/core";
+import { DiscoveryModule, DiscoveryService, ModulesContainer } from "@nestjs/core";
 
-import { Client, ConfigError, Participant, PostgresInbox } from "./index.js";
+import { Client, ConfigError, Participant, PostgresInbox, RefusedError } from "./index.js";
 import type { ClientOptions, MemoryInbox, ParticipantOptions, UndoOptions, WorkerOptions } from "./index.js";
 import { declaredOn, type Declared } from "./nestjs/decorators.js";
 
@@ -17,6 +17,7 @@ const OPTIONS = Symbol("TicketrailOptions");
 const MODULE_OPTIONS = { inbox: undefined, workers: undefined, participant: undefined, onError: undefined };
 /** The most queues of one participant. */
 const QUEUES_MAX = 16;
+const RESTART_DELAY_MS = 1_000;
 
 /** The settings of the client, and of the workers. */
 export interface TicketrailOptions extends ClientOptions {
@@ -26,7 +27,10 @@ export interface TicketrailOptions extends ClientOptions {
   workers?: Omit<WorkerOptions, "signal"> | false | undefined;
   /** The options of steps and undos. */
   participant?: ParticipantOptions | undefined;
-  /** Is called if a worker ends with an error, as for a wrong token. By default, the error is uncaught, and ends the process. */
+  /**
+   * Is called if a worker ends with an error, as for a wrong token. By default, the error is uncaught, and ends the process. If the
+   * process goes on, a worker whose handlers all hung starts again.
+   */
   onError?: ((error: unknown) => void) | undefined;
 }
 
@@ -68,7 +72,7 @@ function moduleOf({ imports = [], inject = [], useFactory }: TicketrailAsyncOpti
       },
       {
         provide: Workers,
-        inject: [Client, OPTIONS, DiscoveryService],
+        inject: [Client, OPTIONS, DiscoveryService, ModulesContainer],
         useFactory: (...providers: ConstructorParameters<typeof Workers>) => new Workers(...providers),
       },
     ],
@@ -93,10 +97,15 @@ class Workers {
     private readonly client: Client,
     private readonly options: TicketrailOptions,
     private readonly discovery: DiscoveryService,
-  ) {}
+    modules: ModulesContainer,
+  ) {
+    // NestJS starts modules by their distance from the root, a global one first, and stops them in reverse. It has no hook after
+    // the start or before the stop, so this module moves ahead of the root.
+    for (const module of modules.values()) if (module.metatype === TicketrailModule) module.distance = -1;
+  }
 
   async onApplicationBootstrap(): Promise<void> {
-    const { workers, onError = throwUncaught } = this.options;
+    const { workers } = this.options;
     if (workers === false) return;
     const found = discover(this.discovery);
     const steps = found.filter(({ kind }) => kind !== "handle");
@@ -106,12 +115,10 @@ class Workers {
     ];
     // A worker that is stopped already only checks its options. So a bad one fails the start, whatever `onError` does.
     for (const start of starts) await start({ ...workers, signal: AbortSignal.abort() });
-    // Each worker adds a listener.
-    setMaxListeners(0, this.#stop.signal);
-    this.#running = starts.map((start) => start({ ...workers, signal: this.#stop.signal }).catch(onError));
+    this.#running = starts.map((start) => this.#keepRunning(() => start({ ...workers, signal: this.#stop.signal })));
   }
 
-  /** This is the first phase of a shutdown. Database modules close their pools in the last. */
+  /** This is the first hook of a shutdown. */
   async onModuleDestroy(): Promise<void> {
     this.#stop.abort();
     await Promise.allSettled(this.#running);
@@ -119,6 +126,19 @@ class Workers {
 
   onApplicationShutdown(): void {
     this.client.close();
+  }
+
+  async #keepRunning(run: () => Promise<void>): Promise<void> {
+    const { onError = throwUncaught } = this.options;
+    while (!this.#stop.signal.aborted) {
+      try {
+        return await run();
+      } catch (error) {
+        onError(error);
+        if (error instanceof RefusedError || error instanceof ConfigError) return;
+      }
+      await sleep(RESTART_DELAY_MS);
+    }
   }
 
   #worker({ queue: name, handler, options: { transaction, ...own } }: Found): (options: WorkerOptions) => Promise<void> {

@@ -4,6 +4,7 @@ import { cancelMessage, rescheduleMessage, waitForResult } from "./message.js";
 import type { MessageRef, MessageResult, ResultOptions } from "./message.js";
 import { CALL, DECODE, MESSAGE, RESULT, WORKER } from "./options.js";
 import { addHeaders, callOptions, newMessage, orThrow, sentOf, unreadable } from "./requests.js";
+import type { Options } from "./rpc/rpc.js";
 import { markedWork } from "./saga/markers.js";
 import type { PostgresInbox } from "./saga/postgres.js";
 import { whilePruning } from "./saga/pruning.js";
@@ -96,7 +97,7 @@ export class Queue<Body = unknown> {
   async send(body: Body, options: MessageOptions & CallOptions = {}): Promise<Sent> {
     this.#core.check("send", options, MESSAGE, CALL);
     const message = newMessage(body, options, this.#core.rpc.codec);
-    const alone = (left: CallOptions) => this.#enqueue([message], ({ results }) => orThrow(sentOf(results[0])), left);
+    const alone = (left: Options) => this.#enqueue([message], ({ results }) => orThrow(sentOf(results[0])), left);
     return this.#core.send("send", this.name, 1, (headers) => {
       addHeaders(message, headers);
       return this.#core.sharing.messages.send(this.name, message, options, alone);
@@ -114,7 +115,7 @@ export class Queue<Body = unknown> {
     const encoded = messages.map((message) => newMessage(message.body, message, this.#core.rpc.codec));
     return this.#core.send("send", this.name, encoded.length, (headers) => {
       for (const message of encoded) addHeaders(message, headers);
-      return this.#enqueue(encoded, ({ results }) => encoded.map((_, index) => sentOf(results[index])), options);
+      return this.#enqueue(encoded, ({ results }) => encoded.map((_, index) => sentOf(results[index])), callOptions(options));
     });
   }
 
@@ -163,7 +164,7 @@ export class Queue<Body = unknown> {
     const timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS);
     return runWorker(
       this.#core,
-      [this.name],
+      { queues: [this.name] },
       options,
       plainWork(handler, decoderOf(options.decode, this.#core.rpc.codec), timeoutMs),
     );
@@ -183,13 +184,13 @@ export class Queue<Body = unknown> {
     this.#core.check("a worker", options, WORKER, DECODE, ["timeoutMs"]);
     const timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS) ?? 60_000;
     const work = markedWork(inbox, handler, decoderOf(options.decode, this.#core.rpc.codec), timeoutMs);
-    const run = () => runWorker(this.#core, [this.name], options, work);
+    const run = () => runWorker(this.#core, { queues: [this.name], connections: inbox.connections }, options, work);
     await whilePruning(inbox.pruning("markers"), (text) => this.#core.warn(text), options.signal, run);
   }
 
-  #enqueue<T>(messages: WireMessage[], read: (reply: EnqueueResponse) => T, options: CallOptions): Promise<T> {
+  #enqueue<T>(messages: WireMessage[], read: (reply: EnqueueResponse) => T, options: Options): Promise<T> {
     const { rpc } = this.#core;
     const request = { namespace: rpc.settings.namespace, queue: this.name, messages };
-    return rpc.write(QueueService.method.enqueue, request, read, callOptions(options));
+    return rpc.write(QueueService.method.enqueue, request, read, options);
   }
 }

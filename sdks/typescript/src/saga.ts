@@ -14,7 +14,7 @@ import {
   unreadable,
 } from "./requests.js";
 import { checkStart } from "./rpc/format.js";
-import type { Rpc } from "./rpc/rpc.js";
+import type { Options, Rpc } from "./rpc/rpc.js";
 import type { CallOptions } from "./settings.js";
 import { toDuration } from "./time.js";
 import { SagaService, type GetSagaResponse } from "./wire.js";
@@ -125,7 +125,7 @@ export class Saga<Input = unknown> {
   async start(id: string, input: Input, options: StartOptions & CallOptions = {}): Promise<Started> {
     this.#core.check("start", options, START, CALL);
     const request = startRequest(this.#key(id), input, options, this.#rpc.codec);
-    const alone = (left: CallOptions) => this.#rpc.write(SagaService.method.startSaga, request, startedOf, callOptions(left));
+    const alone = (left: Options) => this.#rpc.write(SagaService.method.startSaga, request, startedOf, left);
     return this.#core.send("start", this.definition, 1, async (headers) => {
       addHeaders(request, headers);
       await checkStart(this.#rpc, request, callOptions(options));

@@ -5,12 +5,14 @@ import { AsyncResource } from "node:async_hooks";
 
 import type { DescMessage, MessageShape } from "@bufbuild/protobuf";
 
+import { offAbort, onAbort } from "./abort.js";
 import { RefusedError, textOf, UnknownError } from "./errors.js";
-import { unreadable } from "./requests.js";
-import { backoff, isRetried, LEAST_ATTEMPT_MS, Ticket, unknown, type Rpc } from "./rpc/rpc.js";
-import { NoAnswer, NOT_SERVING } from "./rpc/status.js";
+import { callOptions, unreadable } from "./requests.js";
+import { MERGED_BYTES } from "./rpc/merged.js";
+import { backoff, isRetried, LEAST_ATTEMPT_MS, Ticket, unknown, type Options, type Rpc } from "./rpc/rpc.js";
+import { lacksRoom, NoAnswer, NOT_SERVING } from "./rpc/status.js";
 import type { CallOptions } from "./settings.js";
-import { EVENTS, MESSAGES, STARTS, type Kind } from "./sharing/kinds.js";
+import { EVENTS, MESSAGES, STARTS, textBytes, type Kind } from "./sharing/kinds.js";
 import { now, sleep, timers } from "./time.js";
 
 /** While so many calls to a destination are unanswered, further items gather for the next one. */
@@ -19,7 +21,7 @@ const IN_FLIGHT = 4;
 const LONGEST_WAIT_MS = 10;
 /** An item with less time than this does not wait. */
 const LEAST_TIME_MS = 100;
-/** A larger item goes alone. So a full call stays below the server's limit of 4 MiB. */
+/** A larger item goes alone. */
 const ITEM_BYTES = 32 << 10;
 
 /** The context in which the SDK was loaded. A shared call runs in it, and so sees the async storage of none of its callers. */
@@ -58,7 +60,7 @@ class Waiting<Item, Answer> {
       this.#reject = reject;
     });
     this.#signal = signal;
-    signal?.addEventListener("abort", this.leave);
+    onAbort(signal, this.leave);
     this.#timer = timers.setTimeout(this.leave, timeoutMs);
   }
 
@@ -84,7 +86,7 @@ class Waiting<Item, Answer> {
   #end(): void {
     this.hasEnded = true;
     timers.clearTimeout(this.#timer);
-    this.#signal?.removeEventListener("abort", this.leave);
+    offAbort(this.#signal, this.leave);
   }
 }
 
@@ -93,12 +95,14 @@ interface Gathering<Item, Answer> {
   readonly name: string;
   inFlight: number;
   waiting: Waiting<Item, Answer>[];
+  /** The size of `waiting`, at most. */
+  bytes: number;
   /** Sends `waiting` after the longest wait. */
   timer: NodeJS.Timeout | undefined;
 }
 
 /** A client's gatherings of one kind of item. */
-class Gatherings<Item, Answer, I extends DescMessage, O extends DescMessage> {
+class Gatherings<Item extends object, Answer, I extends DescMessage, O extends DescMessage> {
   readonly #rpc: Rpc;
   readonly #kind: Kind<Item, Answer, I, O>;
   readonly #all = new Map<string, Gathering<Item, Answer>>();
@@ -109,25 +113,28 @@ class Gatherings<Item, Answer, I extends DescMessage, O extends DescMessage> {
   }
 
   /** Sends the item to the queue, topic or definition `name`: in a shared call, or else with `alone`. */
-  async send(name: string, item: Item, options: CallOptions, alone: (options: CallOptions) => Promise<Answer>): Promise<Answer> {
+  async send(name: string, item: Item, options: CallOptions, alone: (options: Options) => Promise<Answer>): Promise<Answer> {
     const { signal } = options;
     let leftMs = this.#rpc.timeoutOf(options);
     const deadline = now() + leftMs;
     // A reason that a server gave says more than a failed connection at the end.
     let told: RefusedError | undefined;
-    let mayGather = this.#kind.bytesOf(item) <= ITEM_BYTES;
+    const bytes = this.#kind.bytesOf(item);
+    let mayGather = bytes <= ITEM_BYTES;
     for (let failed = 1; mayGather && leftMs >= LEAST_TIME_MS && !signal?.aborted; failed++) {
       let gathering = this.#all.get(name);
-      if (!gathering) this.#all.set(name, (gathering = { name, inFlight: 0, waiting: [], timer: undefined }));
+      if (!gathering) this.#all.set(name, (gathering = { name, inFlight: 0, waiting: [], bytes: 0, timer: undefined }));
       if (gathering.inFlight < IN_FLIGHT) {
-        gathering.inFlight++;
+        const endFlight = this.#beginFlight(gathering);
+        // A send that waits for room is not in flight: it would make those of other keys gather.
+        const onRetry = (failure: Error) => (lacksRoom(failure) ? endFlight() : undefined);
         try {
-          return await alone({ signal, timeoutMs: leftMs });
+          return await alone({ ...callOptions({ signal, timeoutMs: leftMs }), onRetry });
         } finally {
-          this.#callEnded(gathering);
+          endFlight();
         }
       }
-      const reply = await this.#gather(gathering, new Waiting<Item, Answer>(item, leftMs, signal));
+      const reply = await this.#gather(gathering, new Waiting<Item, Answer>(item, leftMs, signal), bytes + textBytes(item));
       if (!(reply instanceof NoEffect)) return reply;
       signal?.throwIfAborted();
       const { failure } = reply;
@@ -141,22 +148,31 @@ class Gatherings<Item, Answer, I extends DescMessage, O extends DescMessage> {
       if (mayGather) await sleep(pause, signal);
       leftMs = Math.max(Math.floor(deadline - now()), 1);
     }
-    return alone({ signal, timeoutMs: leftMs });
+    return alone(callOptions({ signal, timeoutMs: leftMs }));
   }
 
   flush(): void {
     for (const gathering of this.#all.values()) this.#sendWaiting(gathering);
   }
 
-  #gather(gathering: Gathering<Item, Answer>, waiting: Waiting<Item, Answer>): Promise<Reply<Answer>> {
+  #gather(gathering: Gathering<Item, Answer>, waiting: Waiting<Item, Answer>, bytes: number): Promise<Reply<Answer>> {
+    if (gathering.bytes + bytes > MERGED_BYTES) this.#sendWaiting(gathering);
+    gathering.bytes += bytes;
     if (gathering.waiting.push(waiting) === this.#kind.most) this.#sendWaiting(gathering);
     else gathering.timer ??= timers.setTimeout(() => this.#sendWaiting(gathering), LONGEST_WAIT_MS);
     return waiting.reply;
   }
 
-  #callEnded(gathering: Gathering<Item, Answer>): void {
-    if (--gathering.inFlight < IN_FLIGHT) this.#sendWaiting(gathering);
-    if (gathering.inFlight === 0) this.#all.delete(gathering.name);
+  /** Counts a call as in flight, until the returned function is first called. */
+  #beginFlight(gathering: Gathering<Item, Answer>): () => void {
+    let hasEnded = false;
+    gathering.inFlight++;
+    return () => {
+      if (hasEnded) return;
+      hasEnded = true;
+      if (--gathering.inFlight < IN_FLIGHT) this.#sendWaiting(gathering);
+      if (gathering.inFlight === 0) this.#all.delete(gathering.name);
+    };
   }
 
   /** Begins a call with what has gathered. */
@@ -169,16 +185,16 @@ class Gatherings<Item, Answer, I extends DescMessage, O extends DescMessage> {
     timers.clearTimeout(gathering.timer);
     gathering.timer = undefined;
     gathering.waiting = [];
+    gathering.bytes = 0;
     if (list.length === 0) return;
-    gathering.inFlight++;
     void NO_CALLER.runInAsyncScope(() => this.#deliver(gathering, list));
   }
 
   /** Makes the call, and tells each caller what became of its item. It never rejects. */
   async #deliver(gathering: Gathering<Item, Answer>, list: Waiting<Item, Answer>[]): Promise<void> {
-    const ticket = new Ticket();
+    const [ticket, endFlight] = [new Ticket(), this.#beginFlight(gathering)];
     try {
-      const reply = await this.#call(gathering.name, list, ticket);
+      const reply = await this.#call(gathering.name, list, ticket, endFlight);
       const sent = list.filter(({ isSent }) => isSent);
       for (const [index, waiting] of sent.entries()) {
         try {
@@ -191,12 +207,14 @@ class Gatherings<Item, Answer, I extends DescMessage, O extends DescMessage> {
         }
       }
     } catch (error) {
+      // This refusal depends only on the request, so the server has given it to each earlier attempt too.
+      const isInvalid = error instanceof RefusedError && error.reason === "INVALID";
       for (const waiting of list) {
-        if (ticket.inDoubt) waiting.fail(error instanceof UnknownError ? error : unknown(textOf(error), error));
+        if (ticket.inDoubt && !isInvalid) waiting.fail(error instanceof UnknownError ? error : unknown(textOf(error), error));
         else waiting.answer(noEffect(error));
       }
     } finally {
-      this.#callEnded(gathering);
+      endFlight();
     }
   }
 
@@ -209,28 +227,33 @@ class Gatherings<Item, Answer, I extends DescMessage, O extends DescMessage> {
   }
 
   /** It has one attempt, and is repeated only while its outcome is unknown. */
-  #call(name: string, list: Waiting<Item, Answer>[], ticket: Ticket): Promise<MessageShape<O>> {
+  #call(name: string, list: Waiting<Item, Answer>[], ticket: Ticket, onNoRoom: () => void): Promise<MessageShape<O>> {
     const kind = this.#kind;
     const allLeft = new AbortController();
     const onLeave = () => (list.every(({ hasEnded }) => hasEnded) ? allLeft.abort() : undefined);
     for (const waiting of list) waiting.onLeave = onLeave;
+    const headers: Record<string, string> = {};
     const request = () => {
       // This runs once there is a connection, and the request is written at once. A repeat has the items of the first attempt.
       if (!ticket.repeat) for (const waiting of list) waiting.isSent = !waiting.hasEnded;
       const items = list.filter(({ isSent }) => isSent).map(({ item }) => item);
+      // For the server's quotas.
+      headers["ticketrail-shared"] = String(items.length);
       return kind.request(ticket.id, this.#rpc.settings.namespace, name, items);
     };
     const read = (reply: MessageShape<O>) => {
-      if (ticket.inDoubt && !this.#settlesDoubt(reply)) throw new NoAnswer("the queue is full", true);
-      return reply;
+      if (!ticket.inDoubt || this.#settlesDoubt(reply)) return reply;
+      onNoRoom();
+      throw new NoAnswer("the queue is full", true);
     };
     const leftMs = Math.max(...list.map(({ deadline }) => deadline)) - now();
-    const options = { signal: allLeft.signal, timeoutMs: Math.max(Math.floor(leftMs), 1), retriesOnlyInDoubt: true };
+    const options = { signal: allLeft.signal, timeoutMs: Math.max(Math.floor(leftMs), 1), retriesOnlyInDoubt: true, headers };
     return this.#rpc.call({ method: kind.method, ticket, request, read }, options);
   }
 }
 
-type GatheringsOf<K> = K extends Kind<infer Item, infer Answer, infer I, infer O> ? Gatherings<Item, Answer, I, O> : never;
+type GatheringsOf<K> =
+  K extends Kind<infer Item extends object, infer Answer, infer I, infer O> ? Gatherings<Item, Answer, I, O> : never;
 
 /** All that a client has gathered. */
 export class Sharing {
@@ -253,7 +276,8 @@ export class Sharing {
 /** What follows for the items of a call that has failed without an effect. */
 function noEffect(error: unknown): NoEffect {
   // Sent alone, they could swamp a cluster that is recovering.
-  if (error instanceof NoAnswer || (error instanceof RefusedError && isRetried(error))) return new NoEffect("again", error);
+  if (error instanceof NoAnswer || (error instanceof RefusedError && isRetried(error) && !lacksRoom(error)))
+    return new NoEffect("again", error);
   // The cause may lie in one item, so it is no refusal of the others.
   return new NoEffect("alone", new NoAnswer(textOf(error), false));
 }

@@ -1,8 +1,8 @@
 import { performance } from "node:perf_hooks";
 import nodeTimers from "node:timers";
-import nodeTimerPromises from "node:timers/promises";
 import { types } from "node:util";
 
+import { offAbort, onAbort } from "./abort.js";
 import { ConfigError } from "./errors.js";
 
 interface Duration {
@@ -12,7 +12,6 @@ interface Duration {
 
 /** The timers as they were when the SDK was loaded. A test's fake timers are for the program, and would stop the SDK. */
 export const timers = { ...nodeTimers };
-const delay = nodeTimerPromises.setTimeout;
 const clock = performance.now.bind(performance);
 
 /** `setTimeout` fires at once for anything longer. */
@@ -28,7 +27,16 @@ export function now(): number {
 
 /** Waits for `ms`, or until the signal is aborted. It never rejects. */
 export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
-  await delay(Math.max(ms, 0), undefined, { signal }).catch(() => undefined);
+  if (signal?.aborted) return;
+  await new Promise<void>((resolve) => {
+    const end = () => {
+      timers.clearTimeout(timer);
+      offAbort(signal, end);
+      resolve();
+    };
+    const timer = timers.setTimeout(end, Math.max(ms, 0));
+    onAbort(signal, end);
+  });
 }
 
 /** Waits for the promise, or rejects with `late()` after `ms` or when the signal is aborted. */
@@ -38,12 +46,12 @@ export async function within<T>(promise: Promise<T>, ms: number, late: () => Err
     giveUp = () => reject(late());
   });
   const timer = timers.setTimeout(giveUp, Math.min(ms, TIMER_MAX_MS));
-  signal?.addEventListener("abort", giveUp);
+  onAbort(signal, giveUp);
   try {
     return await Promise.race([promise, over]);
   } finally {
     timers.clearTimeout(timer);
-    signal?.removeEventListener("abort", giveUp);
+    offAbort(signal, giveUp);
   }
 }
 

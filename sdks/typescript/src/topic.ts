@@ -1,5 +1,6 @@
 import { CALL, EVENT } from "./options.js";
-import { addHeaders, callOptions, newEvent, orThrow, publishedOf } from "./requests.js";
+import { addHeaders, newEvent, orThrow, publishedOf } from "./requests.js";
+import type { Options } from "./rpc/rpc.js";
 import type { CallOptions } from "./settings.js";
 import { TopicService } from "./wire.js";
 import type { Core } from "./worker/core.js";
@@ -47,12 +48,12 @@ export class Topic {
     this.#core.check("publish", options, EVENT, CALL);
     const { rpc } = this.#core;
     const event = newEvent(body, options, rpc.codec);
-    const alone = (left: CallOptions) =>
+    const alone = (left: Options) =>
       rpc.write(
         TopicService.method.publish,
         { namespace: rpc.settings.namespace, topic: this.name, events: [event] },
         ({ results }) => orThrow(publishedOf(results[0])),
-        callOptions(left),
+        left,
       );
     return this.#core.send("publish", this.name, 1, (headers) => {
       addHeaders(event, headers);

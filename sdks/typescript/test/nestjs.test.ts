@@ -87,6 +87,38 @@ test("a shutdown waits for a running handler, and a web process runs none", asyn
   assert.deepEqual(await server.client().queue("slow").counts(), { ready: 0, delayed: 0, blocked: 0, leased: 0 });
 });
 
+test("workers start after all other hooks, and stop before them", async () => {
+  const events: string[] = [];
+  class Cache {
+    onApplicationBootstrap() {
+      events.push("ready");
+    }
+    onModuleDestroy() {
+      events.push("closed");
+    }
+    @Handle("cached")
+    run() {}
+  }
+  const app = await start([Cache], { workers: { onState: (state) => events.push(state) } });
+  await app.close();
+  assert.deepEqual(events, ["ready", "working", "draining", "stopped", "closed"]);
+});
+
+test("a worker comes back after a hang", async (t) => {
+  const events: string[] = [];
+  class Printer {
+    @Handle("printer", { concurrency: 1, timeoutMs: 500 })
+    async run() {
+      if (events.push("began") === 1) await new Promise(() => undefined);
+    }
+  }
+  const app = await start([Printer], { onError: () => events.push("hung") });
+  t.after(() => app.close());
+  await app.get(Client).queue("printer").send({});
+  await until("the second attempt", () => events.length >= 3);
+  assert.deepEqual(events.slice(0, 3), ["began", "hung", "began"]);
+});
+
 test("an application whose handlers cannot run does not start", async () => {
   const provider = (decorator: MethodDecorator, scope = Scope.DEFAULT) => {
     @Injectable({ scope })

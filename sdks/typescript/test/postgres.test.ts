@@ -63,6 +63,13 @@ describe("an inbox in PostgreSQL", { concurrency: true }, () => {
     assert.deepEqual([wasCut, await column("SELECT id FROM effects WHERE id = 'late'")], [true, []]);
   });
 
+  it("cancels a running statement at the timeout", async () => {
+    const { timeline } = await runSaga("sleeps", "1", 2_000, (_, __, db) => db.query("SELECT pg_sleep(600)"));
+    assert.match(timeline, /TIMEOUT/);
+    const sleeping = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+    await until("the end of the statement", async () => (await column(sleeping)).length === 0);
+  });
+
   it("ends the connection of a handler that outlasts the drain", async () => {
     await server.apply("sagas: { deaf: { deadline: 10m, steps: [{ name: s, queue: deaf }] } }");
     await client.saga("deaf").start("1", {});
@@ -81,6 +88,29 @@ describe("an inbox in PostgreSQL", { concurrency: true }, () => {
     await until("the end of the connection", () => own.totalCount === 0);
     await own.end();
     assert.deepEqual(await column("SELECT id FROM effects WHERE id = 'deaf'"), []);
+  });
+});
+
+it("workers leave a connection of their pool, and lease only what can start", async (t) => {
+  const small = new pg.Pool({ connectionString: database.url, max: 3 });
+  t.after(() => small.end());
+  const [first, second] = [client.queue("first"), client.queue("second")];
+  for (const queue of [first, second]) await queue.sendMany(Array.from({ length: 8 }, (_, body) => ({ body })));
+  let [begun, mayEnd] = [0, false];
+  const handler = async () => {
+    await small.query("SELECT");
+    begun++;
+    await until("the count", () => mayEnd);
+  };
+  const workOn = (queue: typeof first) => (signal: AbortSignal) =>
+    queue.workInTransaction(new PostgresInbox(small), handler, { signal });
+  await during(workOn(first), async () => {
+    await until("two handlers", () => begun >= 2);
+    await during(workOn(second), async () => {
+      assert.deepEqual([(await first.counts()).leased, (await second.counts()).leased], [2, 0]);
+      mayEnd = true;
+      await until("all handlers", () => begun === 16);
+    });
   });
 });
 

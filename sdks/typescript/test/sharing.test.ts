@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
+import { getEventListeners } from "node:events";
 import { test, type TestContext } from "node:test";
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
@@ -136,9 +137,55 @@ test("after a call that is refused for good, each item goes alone under a new id
 });
 
 test("doubt and then a refusal of the whole call is unknown, and nothing is sent again", async (t) => {
-  const { send, names } = await busyQueue(t, lose, () => Promise.reject(refusal(Code.InvalidArgument, "INVALID")));
+  const { send, names } = await busyQueue(t, lose, () => Promise.reject(refusal(Code.FailedPrecondition, "QUEUE_CLOSED")));
   await Promise.all(["a", "b"].map((name) => assert.rejects(send(name), { kind: "unknown" })));
   assert.deepEqual(names(), ["a,b", "a,b"]);
+});
+
+test("INVALID proves that an attempt in doubt had no effect", async (t) => {
+  const { send, names } = await busyQueue(t, lose, () => Promise.reject(refusal(Code.InvalidArgument, "INVALID")));
+  assert.deepEqual(await Promise.all([send("a"), send("b")]), ["a", "b"]);
+  assert.deepEqual(names(), ["a", "a,b", "a,b", "b"]);
+});
+
+test("a refusal for size is certain unless an attempt is in doubt", async (t) => {
+  const large: Answer = () => Promise.reject(new ConnectError("HTTP 413", Code.Unknown));
+  const { send } = await busyQueue(t, large, accept, accept, large, large, lose, large);
+  assert.deepEqual(await Promise.all([send("a"), send("b")]), ["a", "b"]);
+  await assert.rejects(send("c"), { kind: "refused", message: /too large/ });
+  await assert.rejects(send("d"), { kind: "unknown" });
+});
+
+test("a call is full at 256 KiB, and says how many items it has", async (t) => {
+  const counts: string[] = [];
+  const count: Answer = (names, { requestHeader }) => {
+    counts.push(`${names.length} ${requestHeader.get("ticketrail-shared")}`);
+    return accept(names);
+  };
+  const { send } = await busyQueue(t, count, count);
+  await Promise.all(Array.from({ length: 10 }, () => send("a", { bytes: 30 << 10 })));
+  assert.deepEqual(counts.sort(), ["2 2", "8 8"]);
+});
+
+test("sends that wait for room are not in flight, and add one listener to their signal", async (t) => {
+  const attempts = new Map<string, number>();
+  const { client } = await standIn(t, (router) =>
+    router.rpc(wire.QueueService.method.enqueue, ({ messages }) => ({
+      results: messages.map(({ type }) => {
+        attempts.set(type, (attempts.get(type) ?? 0) + 1);
+        return type ? FULL : enqueued(`one of ${messages.length}`);
+      }),
+    })),
+  );
+  const [queue, stop, types] = [client.queue("q"), new AbortController(), ["a", "b", "c", "d"]];
+  t.after(() => stop.abort());
+  const waiting = Promise.allSettled(types.map((type) => queue.send(1, { type, signal: stop.signal })));
+  await until("the retries", () => types.every((type) => (attempts.get(type) ?? 0) > 1));
+  for (const { id } of await Promise.all([queue.send(1), queue.send(2)])) assert.equal(id, "one of 1");
+  assert.equal(getEventListeners(stop.signal, "abort").length, 1);
+  stop.abort();
+  await waiting;
+  assert.equal(getEventListeners(stop.signal, "abort").length, 0);
 });
 
 test("after doubt, only an answer that the server keeps lets an item go alone", async (t) => {

@@ -23,6 +23,7 @@ export function deliveredOf(delivery: Delivery, serial: number): Delivered {
   return {
     serial,
     hasDependency: delivery.limited && !delivery.ownLimitsOnly,
+    isCounted: delivery.leaseCounted ?? delivery.limited,
     enqueuedAtMs: toMs(message.enqueuedAt) ?? 0,
     firstEnqueuedAtMs: Math.floor(toMs(delivery.firstEnqueuedAt ?? message.enqueuedAt) ?? 0),
     progress: delivery.progress,

@@ -1,31 +1,25 @@
 // The half of a worker that runs in the thread: it receives for the free slots, and sees each delivery through to its settlement.
 
-import { setMaxListeners } from "node:events";
-
 import { ClientError, ConfigError, RefusedError } from "../errors.js";
+import { BATCH_MAX } from "../rpc/merged.js";
 import { Ticket, waitingHelps, type Options, type Rpc } from "../rpc/rpc.js";
 import { now, sleep, TIMER_MAX_MS, toDuration, toMs } from "../time.js";
 import { QueueService, type Delivery } from "../wire.js";
-import { originOf, type Origin } from "../worker/origin.js";
-import { claim, type FromKeeper, type Limit, type Start, type ToKeeper } from "../worker/protocol.js";
+import { logLine, originOf, type Origin } from "../worker/origin.js";
+import { claim, FLUSH_MS, type FromKeeper, type Limit, type Start, type ToKeeper } from "../worker/protocol.js";
 import type { WorkerState } from "../worker/task.js";
 import type { Failure, Verdict } from "../worker/verdict.js";
 import { deliveredOf } from "./delivered.js";
-import { BATCH_MAX, Leases, type Lease } from "./leases.js";
-import { Settler } from "./settler.js";
+import { Leases, type Lease } from "./leases.js";
+import { QueueOrder } from "./order.js";
+import { Rests, type Resting } from "./rests.js";
+import { QUIET_MS, REPORT_EVERY_MS, Settler } from "./settler.js";
 
 const RECEIVE_WAIT_MS = 10_000;
 /** The least time between two receives that bring nothing. */
 const EMPTY_PAUSE_MS = 100;
-/** How long a slot rests after a dependency was unavailable. A breaker slows its workers down by itself. */
-const REST_MS = 1_000;
-/** How long handlers have to return once the drain time is over. */
+/** How long handlers have to return once they are told to stop. */
 const GRACE_MS = 1_000;
-/** How long the last calls of a stop may take. */
-const FLUSH_MS = 5_000;
-/** An outage is reported once it has lasted this long, and then once in a while. */
-const QUIET_MS = 3_000;
-const REPORT_EVERY_MS = 30_000;
 /** How long the program's event loop may take to begin a handler. */
 const BEGIN_TIMEOUT_MS = 5_000;
 /** A worker ends once all its handlers have been overdue for this many timeouts, and for at least this long. */
@@ -34,14 +28,17 @@ const HUNG_AFTER_MIN_MS = 5_000;
 const RELEASE: Verdict = { kind: "release" };
 
 /** A delivery whose handler has not returned, or whose lease is not settled. */
-interface Held extends Lease {
+interface Held extends Lease, Resting {
   readonly serial: number;
   readonly name: string;
   readonly origin: Origin;
   /** The queue's limits count leases, so the slot stays taken until the settlement. */
   readonly isLimited: boolean;
-  /** Whether its slot rests after a hold. A test server that skips time would not wait for that. */
-  readonly rests: boolean;
+  readonly isCounted: boolean;
+  /** Returns true if its handler has not begun, which it then never does. */
+  readonly claim: () => boolean;
+  /** Replaces the result of a handler that has kept its lease past the timeout. */
+  late?: Failure;
   hasReturned: boolean;
   hasSlot: boolean;
   state: "open" | "settling" | "settled";
@@ -57,9 +54,12 @@ export class Keeper {
   readonly #settler: Settler;
   readonly #held = new Map<number, Held>();
   readonly #waiters = new Set<() => void>();
-  /** The timers of the slots that rest. */
-  readonly #rests = new Set<NodeJS.Timeout>();
-  #isSkipping = false;
+  readonly #rests = new Rests(() => this.#wake());
+  readonly #order: QueueOrder;
+  /** How many more handlers can get a connection. */
+  #room: number;
+  #batches = 0;
+  #hasDrained = false;
   #serial = 0;
   #free: number;
   #running = 0;
@@ -78,12 +78,14 @@ export class Keeper {
     this.#rpc = rpc;
     this.#start = start;
     this.#free = start.concurrency;
+    this.#room = start.needsRoom ? 0 : Infinity;
+    this.#order = new QueueOrder(start.queues, start.undoQueues);
     const ended = this.#ended.signal;
-    setMaxListeners(0, ended);
     this.#settler = new Settler(rpc, ended, (text) => this.#warn(text));
     const events = { over: (held: Held) => this.#onLeaseExpired(held), lost: (held: Held) => this.#lost(held) };
     this.#leases = new Leases(rpc, start.leaseMs, events, ended);
     start.port.on("message", (message: ToKeeper) => this.#onMessage(message));
+    start.port.once("close", () => this.#ended.abort());
   }
 
   async run(): Promise<void> {
@@ -91,24 +93,38 @@ export class Keeper {
     const draining = this.#until(() => this.#stopping.signal.aborted).then(() => this.#drain());
     const [refusal, drainEnds] = await Promise.all([receiving, draining]);
     await this.#until(() => this.#settling === 0, Math.max(drainEnds - now(), 0) + FLUSH_MS);
-    if (this.#settling > 0) this.#warn(`stopped with ${this.#settling} messages unsettled; they will be delivered again`);
+    if (this.#settling > 0) {
+      this.#warn(`stopped with ${this.#settling} messages unsettled; they will be delivered again: ${this.#settler.lastFailure}`);
+    }
+    const kept: Held[] = [];
+    for (const held of this.#held.values()) {
+      if (held.state === "open") kept.push(held);
+      else this.#leases.drop(held);
+    }
+    this.#post({ type: "ended", refusal, isHung: this.#isHung, keepsLeases: kept.length > 0 });
+    await this.#until(() => kept.every(({ state }) => state === "settled"));
     this.#ended.abort();
-    this.#post({ type: "ended", refusal, isHung: this.#isHung });
+    this.#start.port.close();
+  }
+
+  /** How many handlers could begin now. */
+  #startable(): number {
+    // While settlements pile up, more messages would only add to them.
+    if (this.#isLoopBlocked || this.#settling >= 2 * this.#start.concurrency) return 0;
+    return Math.min(this.#free - this.#rests.count, this.#room, BATCH_MAX);
   }
 
   /** Receives until the stop. Returns the refusal that makes it pointless to go on. */
   async #receiveAll(): Promise<Extract<FromKeeper, { type: "ended" }>["refusal"]> {
     const { signal } = this.#stopping;
-    const onRetry = (why: string) => this.#report(why);
+    const onRetry = ({ message }: Error) => this.#report(message);
     for (;;) {
-      // While settlements pile up, more messages would only add to them.
-      await this.#until(
-        () => signal.aborted || (!this.#isLoopBlocked && this.#free > 0 && this.#settling < 2 * this.#start.concurrency),
-      );
+      while (!signal.aborted && this.#startable() <= 0) await this.#until(() => signal.aborted || this.#startable() > 0);
       if (signal.aborted) return undefined;
-      const [ticket, count, askedAt] = [new Ticket(), Math.min(this.#free, BATCH_MAX), now()];
+      const [ticket, queues, count, askedAt] = [new Ticket(), this.#order.next(), this.#startable(), now()];
+      const receive = (options: Options) => this.#receive(ticket, queues, count, options);
       try {
-        if (await this.#receive(ticket, count, { signal, waitMs: RECEIVE_WAIT_MS, timeoutMs: 60_000, onRetry })) continue;
+        if (await receive({ signal, waitMs: RECEIVE_WAIT_MS, timeoutMs: 60_000, onRetry })) continue;
       } catch (error) {
         if (error instanceof ConfigError) return { message: error.message, reason: "INVALID", metadata: {} };
         if (error instanceof RefusedError && !waitingHelps(error)) {
@@ -116,7 +132,7 @@ export class Keeper {
         }
         if (this.#stopping.signal.aborted) {
           // A reply may have been on its way. Its leases would run out, and each would count as a failure.
-          if (ticket.inDoubt) await this.#receive(ticket, count, { timeoutMs: FLUSH_MS, attemptMs: FLUSH_MS / 2 }).catch(() => 0);
+          if (ticket.inDoubt) await receive({ timeoutMs: FLUSH_MS, attemptMs: FLUSH_MS / 2 }).catch(() => 0);
           return undefined;
         }
         if (!(error instanceof ClientError)) throw error;
@@ -127,8 +143,8 @@ export class Keeper {
   }
 
   /** Returns the number of deliveries. */
-  #receive(ticket: Ticket, maxMessages: number, options: Options): Promise<number> {
-    const { queues, leaseMs, name } = this.#start;
+  #receive(ticket: Ticket, queues: string[], maxMessages: number, options: Options): Promise<number> {
+    const { leaseMs, name } = this.#start;
     const [queue, ...moreQueues] = queues;
     const { namespace } = this.#rpc.settings;
     const request = { namespace, queue, moreQueues, maxMessages, lease: toDuration(leaseMs), worker: name };
@@ -157,9 +173,11 @@ export class Keeper {
   #take(deliveries: Delivery[], leasedAt: number): void {
     const isWanted = !this.#stopping.signal.aborted && !this.#isLoopBlocked;
     const batch = [];
-    for (const delivery of deliveries) {
+    const claims = new Int32Array(new SharedArrayBuffer(deliveries.length * Int32Array.BYTES_PER_ELEMENT));
+    for (const [index, delivery] of deliveries.entries()) {
+      this.#order.note(delivery);
       const delivered = deliveredOf(delivery, ++this.#serial);
-      const { serial, hasDependency, sagaTimes, task } = delivered;
+      const { serial, hasDependency, isCounted, sagaTimes, task } = delivered;
       const held: Held = {
         serial,
         name: `${task.id} on ${task.queue}`,
@@ -167,7 +185,10 @@ export class Keeper {
         // A copy, so that the lease does not keep the whole reply in memory.
         token: delivery.leaseToken.slice(),
         isLimited: delivery.limited,
-        rests: !hasDependency && !sagaTimes?.skipped,
+        isCounted,
+        claim: claim.bind(undefined, claims, index),
+        holdsKey: delivery.holdsKey,
+        mayRest: !hasDependency && !sagaTimes?.skipped,
         hasReturned: false,
         hasSlot: true,
         state: "open",
@@ -184,15 +205,16 @@ export class Keeper {
       else this.#returned(serial, RELEASE);
     }
     if (batch.length === 0) return;
-    const claims = new Int32Array(new SharedArrayBuffer(batch.length * Int32Array.BYTES_PER_ELEMENT));
+    this.#batches++;
+    if (this.#start.needsRoom) this.#room = 0;
     this.#post({ type: "delivered", batch, claims });
     const serials = batch.map(({ serial }) => serial);
-    setTimeout(() => this.#giveBackNotBegun(serials, claims), BEGIN_TIMEOUT_MS);
+    setTimeout(() => this.#giveBackNotBegun(serials), BEGIN_TIMEOUT_MS);
   }
 
   /** Releases the messages that the event loop has not begun, and receives no more until that runs again. */
-  #giveBackNotBegun(serials: number[], claims: Int32Array): void {
-    const notBegun = serials.filter((_, index) => claim(claims, index));
+  #giveBackNotBegun(serials: number[]): void {
+    const notBegun = serials.filter((serial) => this.#held.get(serial)?.claim());
     if (notBegun.length === 0 || this.#ended.signal.aborted) return;
     if (!this.#isLoopBlocked) {
       this.#warn(`the event loop was blocked, so messages of ${this.#start.queues.join(", ")} were given back`);
@@ -204,7 +226,13 @@ export class Keeper {
   }
 
   #onTimeout(held: Held, ms: number, failure: Failure): void {
-    this.#settle(held, failure);
+    if (held.isCounted) {
+      held.late = failure;
+      const warning = logLine(held.origin, "is still running after its timeout, and keeps its lease until its handler returns");
+      held.limit = setTimeout(() => this.#warn(warning), GRACE_MS);
+    } else {
+      this.#settle(held, failure);
+    }
     if (this.#overdue.add(held.serial).size >= this.#start.concurrency) {
       const end = () => {
         this.#isHung = true;
@@ -225,9 +253,10 @@ export class Keeper {
 
   #onMessage(message: ToKeeper): void {
     if (message.type === "stop") return this.#stop();
-    if (message.type === "skipping") {
-      this.#isSkipping = message.isSkipping;
-      return this.#rests.forEach((timer) => this.#endRest(timer));
+    if (message.type === "skipping") return this.#rests.setSkipping(message.isSkipping);
+    if (message.type === "room") {
+      if (message.batches === this.#batches) this.#room = message.room;
+      return this.#wake();
     }
     if (message.type === "pong") {
       this.#isLoopBlocked = false;
@@ -244,12 +273,12 @@ export class Keeper {
 
   #limit([serial, ms, failure]: Limit): void {
     const held = this.#held.get(serial);
-    if (held?.state !== "open") return;
+    if (held?.state !== "open" || held.late || this.#hasDrained) return;
     clearTimeout(held.limit);
     held.limit = setTimeout(() => this.#onTimeout(held, ms, failure), ms);
   }
 
-  #returned(serial: number, verdict: Verdict): void {
+  #returned(serial: number, result: Verdict): void {
     const held = this.#held.get(serial);
     if (!held) return;
     held.hasReturned = true;
@@ -258,20 +287,10 @@ export class Keeper {
       clearTimeout(this.#hungTimer);
       this.#hungTimer = undefined;
     }
-    if (verdict.kind === "unavailable" && held.rests && !this.#isSkipping) {
-      this.#free--;
-      const timer: NodeJS.Timeout = setTimeout(() => this.#endRest(timer), REST_MS);
-      this.#rests.add(timer);
-    }
+    const verdict = held.late ?? result;
+    this.#rests.note(held, verdict.kind);
     this.#settle(held, verdict);
     this.#releaseIfDone(held);
-  }
-
-  #endRest(timer: NodeJS.Timeout): void {
-    clearTimeout(timer);
-    this.#rests.delete(timer);
-    this.#free++;
-    this.#wake();
   }
 
   /** Only the first verdict counts. The lease is kept until it is answered. */
@@ -285,7 +304,7 @@ export class Keeper {
       this.#settling--;
       this.#settled(held);
     };
-    this.#settler.settle({ token: held.token, origin: held.origin, verdict, progress: held.progress, done });
+    this.#settler.settle({ token: held.token, origin: held.origin, verdict, progress: held.progress, decidedAt: now(), done });
   }
 
   #settled(held: Held): void {
@@ -322,14 +341,19 @@ export class Keeper {
     this.#wake();
   }
 
-  /** Gives handlers the drain time, and releases the messages of those that go on. Returns when that time ends. */
+  /** Gives handlers the drain time, and releases the uncounted leases of those that go on. Returns when that time ends. */
   async #drain(): Promise<number> {
     const drainMs = this.#isHung ? 0 : this.#start.drainMs;
     const ends = now() + drainMs;
     await this.#until(() => this.#running === 0, drainMs);
     if (this.#running > 0) this.#post({ type: "interrupt", serials: [...this.#held.keys()], why: "the worker is stopping" });
     await this.#until(() => this.#running === 0, GRACE_MS);
-    for (const held of this.#held.values()) this.#settle(held, RELEASE);
+    this.#hasDrained = true;
+    for (const held of this.#held.values()) {
+      if (!held.isCounted || held.claim()) this.#settle(held, RELEASE);
+      // A stop counts no failure.
+      else if (!held.late) clearTimeout(held.limit);
+    }
     return ends;
   }
 

@@ -1,9 +1,9 @@
+import { halves, takeBatch } from "../rpc/merged.js";
 import { ATTEMPT_MS, type Rpc } from "../rpc/rpc.js";
-import { now, toDuration, toMs } from "../time.js";
+import { mayBlameItem } from "../rpc/status.js";
+import { now, sleep, toDuration, toMs } from "../time.js";
 import { QueueService, type ExtendResult } from "../wire.js";
 
-/** The most items in one call. */
-export const BATCH_MAX = 1_000;
 /** The pause after a failed extension, and the shortest time between two. */
 const LEAST_MS = 100;
 /** The server cuts the lease of a step to this once its saga is being undone. */
@@ -96,17 +96,35 @@ export class Leases<L extends Lease> {
       }
       this.#wakeFor(lease);
     }
-    while (due.length > 0) void this.#extend(due.splice(0, BATCH_MAX));
+    while (due.length > 0) void this.#extend(takeBatch(due, ({ token, progress }) => token.length + (progress?.length ?? 0)));
   }
 
-  async #extend(leases: L[]): Promise<void> {
-    const extensions = leases.map(({ token, progress }) => ({ leaseToken: token, lease: toDuration(this.leaseMs), progress }));
+  async #extend(leases: L[], hasProgress = true): Promise<void> {
+    const extensions = leases.map(({ token, progress }) => ({
+      leaseToken: token,
+      lease: toDuration(this.leaseMs),
+      progress: hasProgress ? progress : undefined,
+    }));
     // A silent node must be left while there is still time to ask another one.
     const attemptMs = Math.max(Math.min(ATTEMPT_MS, ...leases.map((lease) => lease.thirdMs * 0.75)), LEAST_PATIENCE_MS);
-    const options = { signal: this.ended, attemptMs, timeoutMs: 2 * attemptMs };
-    const answer = await this.rpc
-      .write(QueueService.method.extend, { extensions }, ({ results }, sentAt) => ({ results, sentAt }), options)
-      .catch(() => undefined);
+    const options = { signal: this.ended, attemptMs, timeoutMs: 2 * attemptMs, isDivisible: true };
+    let answer;
+    try {
+      answer = await this.rpc.write(
+        QueueService.method.extend,
+        { extensions },
+        ({ results }, sentAt) => ({ results, sentAt }),
+        options,
+      );
+    } catch (error) {
+      if (mayBlameItem(error)) {
+        if (leases.length > 1) return halves(leases).forEach((half) => void this.#extend(half));
+        // A progress that is refused must not cost the lease.
+        if (extensions[0]?.progress) return this.#extend(leases, false);
+        // Such a refusal does not pass at once.
+        await sleep(Math.min(LEAST_PATIENCE_MS, ...leases.map(({ thirdMs }) => thirdMs / 2)), this.ended);
+      }
+    }
     for (const [index, lease] of leases.entries()) {
       const outcome = answer?.results[index]?.outcome;
       if (outcome?.case === "extended" && lease.progress === extensions[index]?.progress) lease.progress = undefined;

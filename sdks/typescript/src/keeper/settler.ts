@@ -2,16 +2,18 @@ import { create, fromBinary, type MessageInitShape } from "@bufbuild/protobuf";
 
 import { ClientError, RefusedError, textOf } from "../errors.js";
 import { sendCommit } from "../rpc/format.js";
-import { waitingHelps, type Rpc } from "../rpc/rpc.js";
-import { itemRefusal } from "../rpc/status.js";
-import { sleep, toDuration } from "../time.js";
+import { halves, takeBatch } from "../rpc/merged.js";
+import { isRetried, waitingHelps, type Options, type Rpc } from "../rpc/rpc.js";
+import { itemRefusal, mayBlameItem } from "../rpc/status.js";
+import { now, sleep, toDuration } from "../time.js";
 import { CommitRequestSchema, QueueService, SettlementSchema } from "../wire.js";
 import { logLine, type Origin } from "../worker/origin.js";
 import { TaskError } from "../worker/task.js";
-import { afterWork, CODE_MAX, failureOf, PROGRESS_MAX, STACK_TRACE_MAX, TEXT_MAX, type Verdict } from "../worker/verdict.js";
-import { BATCH_MAX } from "./leases.js";
+import { afterWork, failureOf, type Verdict } from "../worker/verdict.js";
 
-const BATCH_BYTES = 1 << 20;
+/** Trouble is reported once it has lasted this long, and then once in a while. */
+export const QUIET_MS = 3_000;
+export const REPORT_EVERY_MS = 30_000;
 /** With two, one batch fills while the other is committed. */
 const BATCHES_IN_FLIGHT = 2;
 const PAUSE_MS = 100;
@@ -23,6 +25,9 @@ interface Item {
   origin: Origin;
   verdict: Verdict;
   progress: Uint8Array | undefined;
+  decidedAt: number;
+  /** It has been refused, and would hold up the others in a batch. */
+  isAlone?: boolean;
   /** Called once, with the reason if the server did not take the verdict. */
   done: (refused?: string) => void;
 }
@@ -32,7 +37,10 @@ interface Item {
  * A verdict cannot take effect twice, even under a new request id: the first time ends the lease.
  */
 export class Settler {
+  /** Why the latest attempt failed. */
+  lastFailure = "no answer";
   readonly #queue: Item[] = [];
+  #reportAt = 0;
   #inFlight = 0;
   #isScheduled = false;
 
@@ -45,6 +53,7 @@ export class Settler {
   settle(item: Item): void {
     const { verdict } = item;
     if (verdict.kind === "ack" && verdict.commit) return void this.#commit(item, verdict.commit);
+    if (item.isAlone) return void this.#send([item]);
     this.#queue.push(item);
     if (this.#isScheduled) return;
     this.#isScheduled = true;
@@ -56,13 +65,8 @@ export class Settler {
 
   #pump(): void {
     while (this.#inFlight < BATCHES_IN_FLIGHT && this.#queue.length > 0 && !this.ended.aborted) {
-      let [count, bytes] = [0, 0];
-      for (const { verdict } of this.#queue) {
-        bytes += verdict.kind === "ack" ? (verdict.output?.length ?? 0) : CODE_MAX + TEXT_MAX + PROGRESS_MAX + STACK_TRACE_MAX;
-        if (++count === BATCH_MAX || bytes >= BATCH_BYTES) break;
-      }
       this.#inFlight++;
-      void this.#send(this.#queue.splice(0, count)).finally(() => {
+      void this.#send(takeBatch(this.#queue, bytesOf)).finally(() => {
         this.#inFlight--;
         this.#pump();
       });
@@ -70,20 +74,17 @@ export class Settler {
   }
 
   async #send(batch: Item[]): Promise<void> {
-    const options = { signal: this.ended, timeoutMs: CALL_MS, isImpatient: true };
+    const options = { ...this.#optionsFor(batch), isImpatient: true, isDivisible: true };
     let results;
     try {
       const request = { settlements: batch.map(settlementOf) };
       results = await this.rpc.write(QueueService.method.settle, request, (reply) => reply.results, options);
     } catch (error) {
-      if (isPassing(error) || (error instanceof RefusedError && error.reason === "RATE_LIMITED")) {
+      if (isPassing(error) || (error instanceof RefusedError && waitingHelps(error) && !mayBlameItem(error))) {
         return void this.#again(batch, error);
       }
       if (batch.length === 1) return batch.forEach((item) => this.#refused(item, error));
-      // One settlement can have the whole request refused. Halving finds it.
-      const half = batch.length >> 1;
-      await Promise.all([this.#send(batch.slice(0, half)), this.#send(batch.slice(half))]);
-      return;
+      return halves(batch).forEach((half) => void this.#send(half));
     }
     for (const [index, item] of batch.entries()) {
       const outcome = results[index]?.outcome;
@@ -93,14 +94,30 @@ export class Settler {
   }
 
   #refused(item: Item, error: unknown): void {
+    item.isAlone = mayBlameItem(error);
     if (error instanceof RefusedError && waitingHelps(error)) return void this.#again([item], error);
     const isLost = error instanceof RefusedError && error.reason === "LEASE_LOST";
     const verdict = isLost ? undefined : plainer(item.verdict);
     if (verdict) this.settle({ ...item, verdict });
-    else item.done(textOf(error));
+    else if (error instanceof RefusedError && isRetried(error)) void this.#again([item], error);
+    else item.done(causeOf(error));
+  }
+
+  #optionsFor(items: Item[]): Options {
+    return { signal: this.ended, timeoutMs: CALL_MS, onRetry: (failure) => this.#report(items, failure) };
+  }
+
+  /** Notes a failure after which these verdicts are sent again. */
+  #report(items: Item[], error: unknown): void {
+    const time = now();
+    this.lastFailure = causeOf(error);
+    if (this.ended.aborted || time < this.#reportAt || items.every(({ decidedAt }) => time - decidedAt < QUIET_MS)) return;
+    this.#reportAt = time + REPORT_EVERY_MS;
+    this.warn(`cannot settle, and keeps trying: ${this.lastFailure}`);
   }
 
   async #again(items: Item[], error: unknown): Promise<void> {
+    this.#report(items, error);
     await sleep((error instanceof RefusedError ? error.retryAfterMs : undefined) ?? PAUSE_MS, this.ended);
     if (!this.ended.aborted) for (const item of items) this.settle(item);
   }
@@ -109,7 +126,7 @@ export class Settler {
     try {
       const commit = fromBinary(CommitRequestSchema, encoded);
       commit.settle.push(create(SettlementSchema, settlementOf(item)));
-      await sendCommit(this.rpc, commit, { signal: this.ended, timeoutMs: CALL_MS });
+      await sendCommit(this.rpc, commit, this.#optionsFor([item]));
       item.done();
     } catch (error) {
       if (isPassing(error)) return this.#again([item], error);
@@ -124,6 +141,16 @@ export class Settler {
       this.settle({ ...item, verdict: failureOf(failure) });
     }
   }
+}
+
+function bytesOf({ token, verdict, progress }: Item): number {
+  if (verdict.kind === "ack") return token.length + (verdict.output?.length ?? 0);
+  const texts = verdict.kind === "release" ? [] : [verdict.code, verdict.text, verdict.dependency, verdict.stackTrace];
+  return token.length + (progress?.length ?? 0) + Buffer.byteLength(texts.join(""));
+}
+
+function causeOf(error: unknown): string {
+  return error instanceof ClientError && error.reason ? `${error.message} (${error.reason})` : textOf(error);
 }
 
 /** Whether the call got no answer, so that the same one may get one. */

@@ -21,7 +21,7 @@ import { Credentials, type TokenSource } from "./credentials.js";
 import { CLUSTER, hintOf } from "./hint.js";
 import { LeaderProbe } from "./probe.js";
 import { Routes } from "./routes.js";
-import { isReply, NoAnswer, NOT_SERVING, refusalOf } from "./status.js";
+import { isReply, mayBlameItem, NoAnswer, NOT_SERVING, refusalOf, TooLarge } from "./status.js";
 import { encodeRequest, withToken } from "./unary.js";
 
 export const ATTEMPT_MS = 5_000;
@@ -79,12 +79,14 @@ export interface Options extends CallOptions {
   attemptMs?: number;
   /** Whether a refusal for lack of room ends the call at once. */
   isImpatient?: boolean;
+  /** Whether a refusal that one item may have caused ends the call at once, even in doubt, so that the others need not wait. */
+  isDivisible?: boolean;
   /** Whether a failed attempt ends the call, unless it may have taken effect. */
   retriesOnlyInDoubt?: boolean;
-  /** The call's metadata. */
+  /** The call's metadata. It is read after the request is made. */
   headers?: Record<string, string>;
   /** Hears of each failed attempt that is retried. */
-  onRetry?: (why: string) => void;
+  onRetry?: ((failure: NoAnswer | RefusedError) => void) | undefined;
 }
 
 export interface Call<I extends DescMessage, O extends DescMessage, T> {
@@ -194,14 +196,14 @@ export class Rpc {
         ticket.inDoubt ||= failure instanceof NoAnswer && failure.wasSent;
       }
       const inDoubt = ticket?.inDoubt ?? false;
-      if (options.retriesOnlyInDoubt && !inDoubt) throw failure;
+      if ((options.retriesOnlyInDoubt && !inDoubt) || (options.isDivisible && mayBlameItem(failure))) throw failure;
       const refusal = failure instanceof RefusedError ? failure : undefined;
       const isFinal = refusal && !NOT_SERVING.has(refusal.reason);
       if (!isFinal) {
         told = refusal ?? told;
         if (refusal && !isRetried(refusal) && !inDoubt) throw this.unavailable(refusal);
       } else if (!waitingHelps(refusal)) {
-        throw inDoubt && BLIND.has(refusal.reason) ? unknown(refusal.message, refusal) : refusal;
+        throw inDoubt && (BLIND.has(refusal.reason) || refusal instanceof TooLarge) ? unknown(refusal.message, refusal) : refusal;
       } else if (!inDoubt) {
         if (options.isImpatient) throw refusal;
         // The server may have stored this refusal as the outcome of the id.
@@ -212,14 +214,14 @@ export class Rpc {
       if (now() + pause + LEAST_ATTEMPT_MS >= deadline) {
         throw inDoubt ? unknown(failure.message, failure) : isFinal ? refusal : this.unavailable(told ?? failure);
       }
-      options.onRetry?.(failure.message);
+      options.onRetry?.(failure);
       await sleep(pause, signal);
     }
   }
 
   async #attempt<I extends DescMessage, O extends DescMessage, T>(
     { routes, probe }: Lane,
-    { method, request, read }: Call<I, O, T>,
+    { method, ticket, request, read }: Call<I, O, T>,
     { signal, headers, attemptMs = ATTEMPT_MS }: Options,
     waitMs: number,
     deadline: number,
@@ -237,10 +239,10 @@ export class Rpc {
     const sentAt = now();
     if (connection.isClosed || sentAt >= deadline || signal?.aborted) throw new NoAnswer(`${origin} was not reached`, false);
     const timeoutMs = Math.ceil(Math.min(attemptMs + waitMs, deadline - sentAt));
+    const body = encodeRequest(method.input, request(waitMs));
     // A proxy can change the server behind a connection. One of another cluster then refuses the request.
     const { token } = this.settings;
     const metadata = withToken(token, cluster === undefined ? headers : { ...headers, [CLUSTER]: cluster });
-    const body = encodeRequest(method.input, request(waitMs));
     const unwatch = probe.watch(route, waitMs);
     let reply, message;
     try {
@@ -248,7 +250,9 @@ export class Rpc {
       message = fromBinary(method.output, reply.message);
     } catch (thrown) {
       const error = ConnectError.from(thrown);
-      const refusal = isReply(error) && refusalOf(error);
+      // Of the other calls, it is the answer that can be too large.
+      const tooLarge = ticket && method.name !== "Receive" ? TooLarge.of(error, body.length) : undefined;
+      const refusal = isReply(error) && (tooLarge ?? refusalOf(error));
       if (refusal && refusal.reason === "" && this.#options.outlastsProxies) {
         routes.leave(origin);
         throw new NoAnswer(`${origin}: ${refusal.message}`, true);

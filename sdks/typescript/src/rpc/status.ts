@@ -34,6 +34,30 @@ const REFUSING = new Set([
   Code.Unauthenticated,
 ]);
 
+/** gRPC has no code for a message that is too large. */
+const TOO_LARGE_CODES = new Set([Code.Unknown, Code.ResourceExhausted, Code.OutOfRange]);
+const TOO_LARGE_TEXT = /^HTTP 413$|too large|larger than|exceeds maximum size/i;
+
+/** A proxy has refused a request for its size. Unlike the server's `INVALID`, that says nothing about an earlier attempt. */
+export class TooLarge extends RefusedError {
+  /** The refusal in a reply without a reason, if it is this one. */
+  static of({ code, details, rawMessage }: ConnectError, bytes: number): TooLarge | undefined {
+    if (details.length > 0 || !TOO_LARGE_CODES.has(code) || !TOO_LARGE_TEXT.test(rawMessage)) return undefined;
+    const expected = "expected a request within the size limit of the server and its proxies";
+    return new TooLarge(`${expected}, but one of ${bytes} bytes is too large: ${rawMessage}`, { reason: "INVALID" });
+  }
+}
+
+/** Whether the error is a refusal for a full queue, key or topic. */
+export function lacksRoom(error: unknown): boolean {
+  return error instanceof RefusedError && (error.reason === "QUEUE_FULL" || error.reason === "TOPIC_FULL");
+}
+
+/** Whether one settlement or extension may have caused this refusal of a whole call. */
+export function mayBlameItem(error: unknown): boolean {
+  return error instanceof RefusedError && ["INVALID", "UPGRADING", "DISK_LOW", "PERMISSION_DENIED"].includes(error.reason);
+}
+
 /** Whether the error is a reply. One that the transport made has no metadata, whatever its code. */
 export function isReply(error: ConnectError): boolean {
   return error.metadata.keys().next().done !== true;

@@ -8,6 +8,7 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { encodeEnvelope } from "@connectrpc/connect/protocol";
 import { validateResponse, validateTrailer } from "@connectrpc/connect/protocol-grpc";
 
+import { offAbort, onAbort } from "../abort.js";
 import { ConfigError, RefusedError, textOf } from "../errors.js";
 import { timers } from "../time.js";
 
@@ -66,7 +67,7 @@ export async function exchange(stream: ClientHttp2Stream, { body, timeoutMs, sig
   await new Promise<void>((resolve, reject) => {
     const end = () => {
       timers.clearTimeout(timer);
-      signal?.removeEventListener("abort", cancel);
+      offAbort(signal, cancel);
       resolve();
     };
     const fail = (error: Error) => {
@@ -76,7 +77,7 @@ export async function exchange(stream: ClientHttp2Stream, { body, timeoutMs, sig
     };
     const cancel = () => fail(new Error("the call was cancelled"));
     const timer = timers.setTimeout(() => fail(new ConnectError("the operation timed out", Code.DeadlineExceeded)), timeoutMs);
-    signal?.addEventListener("abort", cancel);
+    onAbort(signal, cancel);
     stream.on("error", fail).on("close", end);
     stream.on("response", (received) => (headers = received));
     stream.on("trailers", (received: IncomingHttpHeaders) => (trailers = received));

@@ -4,7 +4,7 @@ import { ConfigError } from "../errors.js";
 import { DECODE, PARTICIPANT, WORKER } from "../options.js";
 import { inRange, TIMER_MAX_MS } from "../time.js";
 import type { Decoder, Job, Result } from "../worker/job.js";
-import { runWorker } from "../worker/run.js";
+import { runWorker, type Source } from "../worker/run.js";
 import { TaskError, type WorkerOptions } from "../worker/task.js";
 import type { Call } from "./call.js";
 import { Contract } from "./contract.js";
@@ -47,8 +47,10 @@ export class Participant<Db = never> {
   readonly #queues = new Map<string, { step?: Handle; undo?: Handle }>();
   /** For each of its handlers, the inbox whose transaction that gets, if any. */
   readonly #transactions = new Set<PostgresInbox<Db> | undefined>();
+  /** The queues whose handlers hold a connection. */
+  readonly #inTransaction = { step: new Set<string>(), undo: new Set<string>() };
 
-  /** A participant without steps. It can have up to 16 queues. */
+  /** A participant without steps. It can have up to 16 queues, and prefers those of undos and later steps. */
   constructor(client: Client, inbox: MemoryInbox | PostgresInbox<Db>, options: ParticipantOptions = {}) {
     Client.coreOf(client).check("a participant", options, PARTICIPANT);
     this.#client = client;
@@ -80,6 +82,7 @@ export class Participant<Db = never> {
   stepInTransaction<T = unknown>(queue: string, handler: TransactionHandler<T, Db>, options: DecodeOptions<T> = {}): this {
     const inbox = this.#postgres();
     const decode = this.#decoderOf("step", options, inbox);
+    this.#inTransaction.step.add(queue);
     return this.#add(queue, "step", (job, contract) =>
       inbox.transactFor(job, this.#timeoutMs, (transaction, leftMs) => {
         const handle = (call: Call) => transaction.guarded((db) => job.handle(decode, (input) => handler(input, call, db)));
@@ -92,6 +95,7 @@ export class Participant<Db = never> {
   undoInTransaction<T = unknown>(queue: string, handler: TransactionHandler<T, Db>, options: UndoOptions<T> = {}): this {
     const inbox = this.#postgres();
     const decode = this.#decoderOf("undo", options, inbox);
+    this.#inTransaction.undo.add(queue);
     return this.#add(queue, "undo", async (job, contract) => {
       // Calls must stay refused even if the handler fails. So this is a transaction of its own.
       const call = await contract.beginUndo(inbox, options.ask);
@@ -111,10 +115,20 @@ export class Participant<Db = never> {
     const [core, inbox] = [Client.coreOf(this.#client), this.#inbox];
     for (const transaction of this.#transactions) core.checkTransaction("a participant's run", options, transaction);
     core.check("a participant's run", options, WORKER);
-    const run = () => runWorker(core, [...this.#queues.keys()], options, (job) => this.#work(job));
+    const run = () => runWorker(core, this.#source(), options, (job) => this.#work(job));
     return inbox instanceof PostgresInbox
       ? whilePruning(inbox.pruning("sagas"), (text) => core.warn(text), options.signal, run)
       : run();
+  }
+
+  #source(): Source {
+    const queues = [...this.#queues.keys()];
+    return {
+      queues,
+      undoQueues: queues.filter((queue) => !this.#queues.get(queue)?.step),
+      connections: [...this.#transactions].find((inbox) => inbox !== undefined)?.connections,
+      needsConnection: ({ queue, saga }) => this.#inTransaction[saga?.undo ? "undo" : "step"].has(queue),
+    };
   }
 
   async #work(job: Job): Promise<Result> {

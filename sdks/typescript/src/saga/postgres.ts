@@ -2,6 +2,7 @@ import { ConfigError } from "../errors.js";
 import { INBOX_TABLES, install } from "../install.js";
 import { checkOptions, checkTransaction, INBOX, warnOnConsole } from "../options.js";
 import { DAY_MS, inRange, now, sleep } from "../time.js";
+import { Connections } from "../worker/connections.js";
 import type { Job } from "../worker/job.js";
 import { TaskError } from "../worker/task.js";
 import { ISOLATIONS, type Isolation } from "./isolation.js";
@@ -127,6 +128,11 @@ export class PostgresInbox<Db = PostgresConnection> {
   /** @internal The level in its options. */
   get isolation(): Isolation | undefined {
     return this.#isolation;
+  }
+
+  /** @internal */
+  get connections(): Connections | undefined {
+    return Connections.of(this.#pool);
   }
 
   /** @internal */

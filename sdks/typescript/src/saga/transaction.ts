@@ -1,3 +1,4 @@
+import { offAbort, onAbort } from "../abort.js";
 import { textOf } from "../errors.js";
 import { TIMER_MAX_MS, within } from "../time.js";
 import { chainOf, codeOf } from "../worker/causes.js";
@@ -34,6 +35,10 @@ const CLOSE_GUARD = "CLOSE ticketrail_guard";
 // A handler may set another path or role, which would send the inbox's record to another table, or forbid it.
 const SAVE_SETTINGS = `SELECT set_config('ticketrail.search_path', current_setting('search_path'), true),
   set_config('ticketrail.role', current_setting('role'), true), set_config('ticketrail.of_session', 'on', true)`;
+// Otherwise a statement runs on, with its locks, after its connection is closed. Unlike a cancel request, this needs no second
+// connection. PostgreSQL has the setting from version 14, and refuses it on some systems.
+const WATCH_CONNECTION = `SELECT set_config('client_connection_check_interval', '250', true)
+  WHERE current_setting('client_connection_check_interval', true) = '0' AND version() LIKE '%linux%'`;
 /** The database's encoding lacks a character. */
 const LACKING = new Set(["22P05", "22021"]);
 
@@ -102,12 +107,12 @@ export class Transaction<Db> implements Store {
     const transaction = new Transaction<Db>(db, begin);
     const abandon = () => transaction.abandon();
     if (signal?.aborted) abandon();
-    signal?.addEventListener("abort", abandon);
+    onAbort(signal, abandon);
     try {
       // A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
       await transaction.query(
         `BEGIN${isolation ? ` ISOLATION LEVEL ${isolation.toUpperCase()}` : ""}; ` +
-          `SET LOCAL idle_in_transaction_session_timeout = ${Math.min(Math.ceil(idleMs), TIMER_MAX_MS)}; ` +
+          `SET LOCAL idle_in_transaction_session_timeout = ${Math.min(Math.ceil(idleMs), TIMER_MAX_MS)}; ${WATCH_CONNECTION}; ` +
           "SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'",
       );
       const done = await work(transaction);
@@ -121,7 +126,7 @@ export class Transaction<Db> implements Store {
       await transaction.query("ROLLBACK", undefined, ROLLBACK_MS).catch(() => transaction.abandon());
       throw error;
     } finally {
-      signal?.removeEventListener("abort", abandon);
+      offAbort(signal, abandon);
       transaction.#release(false);
     }
   }

@@ -10,6 +10,9 @@ import type { Started } from "../saga.js";
 import type { Published } from "../topic.js";
 import * as wire from "../wire.js";
 
+/** The tags and lengths of a map's entry. */
+const ENTRY_BYTES = 12;
+
 /** Messages, events or starts. */
 export interface Kind<Item, Answer, I extends DescMessage, O extends DescMessage> {
   readonly method: DescMethodUnary<I, O>;
@@ -49,7 +52,7 @@ export const EVENTS: Kind<wire.NewEvent, Published, typeof wire.PublishRequestSc
 export const STARTS: Kind<wire.StartSagaRequest, Started, typeof wire.CommitRequestSchema, typeof wire.CommitResponseSchema> = {
   method: wire.CommitService.method.commit,
   most: 100,
-  bytesOf: ({ input, headers }) => input.length + textBytes(headers),
+  bytesOf: ({ input, headers, saga }) => input.length + textBytes(headers) + textBytes({ ...saga }),
   request(requestId, namespace, _definition, starts) {
     const saga = starts.map((value) => ({ change: { case: "start" as const, value } }));
     return { requestId, namespace, saga, allOrNothing: false };
@@ -64,11 +67,11 @@ export const STARTS: Kind<wire.StartSagaRequest, Started, typeof wire.CommitRequ
   },
 };
 
-/** A value of a wrong type is left to the encoder. */
-function textBytes(texts: Readonly<Record<string, unknown>>): number {
+/** The most bytes that an object's names and texts take in a request. A value of a wrong type is left to the encoder. */
+export function textBytes(texts: object): number {
   let bytes = 0;
   for (const [name, value] of Object.entries(texts)) {
-    bytes += Buffer.byteLength(name) + (typeof value === "string" ? Buffer.byteLength(value) : 0);
+    bytes += ENTRY_BYTES + Buffer.byteLength(name) + (typeof value === "string" ? Buffer.byteLength(value) : 0);
   }
   return bytes;
 }

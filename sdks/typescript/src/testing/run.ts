@@ -68,7 +68,10 @@ export async function runHandler<T>(handler: Handler<T>, body: unknown, options:
     report: ignore,
   };
   const times = { enqueuedAtMs: Date.now(), firstEnqueuedAtMs: Date.now() };
-  const job = new Job({ serial: 1, hasDependency: false, ...times, progress: encodeOutput(options.progress), task }, host);
+  const job = new Job(
+    { serial: 1, hasDependency: false, isCounted: false, ...times, progress: encodeOutput(options.progress), task },
+    host,
+  );
   let returned: unknown;
   let reported = {};
   const report = (progress: unknown) => {

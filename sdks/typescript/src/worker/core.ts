@@ -1,4 +1,4 @@
-import { Worker } from "node:worker_threads";
+import { Worker, type MessagePort } from "node:worker_threads";
 
 import { KEEPER_SOURCE } from "../../target/generated/keeper-source.js";
 import { textOf } from "../errors.js";
@@ -18,6 +18,8 @@ interface Thread {
   worker: Worker;
   /** One for each keeper, called if the thread dies. */
   users: Set<(error: Error) => void>;
+  /** The ports of the keepers whose workers have ended. They do not keep the process alive. */
+  outliving: Set<MessagePort>;
 }
 
 /** What the queues and participants of one client share: its calls, and one thread for as long as any of its workers runs. */
@@ -85,17 +87,37 @@ export class Core {
     }
   }
 
-  /** Starts a keeper. Call the returned function once it has ended. */
-  startKeeper(start: Start, onDeath: (error: Error) => void): () => Promise<void> {
+  close(): void {
+    this.sharing.flush();
+    this.rpc.close();
+    for (const port of this.#thread?.outliving ?? []) port.close();
+  }
+
+  /** Starts a keeper. Call the returned function once its worker has ended: with the port, if it goes on until that closes. */
+  startKeeper(start: Start, onDeath: (error: Error) => void): (outliving?: MessagePort) => Promise<void> {
     const thread = (this.#thread ??= this.#spawn());
     thread.users.add(onDeath);
+    thread.worker.ref();
     thread.worker.postMessage(start, [start.port]);
-    return async () => {
+    return (port) => {
       thread.users.delete(onDeath);
-      if (thread.users.size > 0) return;
-      if (this.#thread === thread) this.#thread = undefined;
-      await thread.worker.terminate();
+      if (port) {
+        thread.outliving.add(port);
+        port.unref();
+        port.once("close", () => {
+          thread.outliving.delete(port);
+          void this.#endIfUnused(thread);
+        });
+      }
+      return this.#endIfUnused(thread);
     };
+  }
+
+  async #endIfUnused(thread: Thread): Promise<void> {
+    if (thread.users.size > 0) return;
+    if (thread.outliving.size > 0) return thread.worker.unref();
+    if (this.#thread === thread) this.#thread = undefined;
+    await thread.worker.terminate();
   }
 
   #spawn(): Thread {
@@ -103,7 +125,7 @@ export class Core {
     // and neither is what NODE_OPTIONS preloads.
     const env = { ...process.env, NODE_OPTIONS: "" };
     const worker = new Worker(KEEPER_SOURCE, { eval: true, workerData: this.rpc.settings, execArgv: [], env });
-    const thread: Thread = { worker, users: new Set() };
+    const thread: Thread = { worker, users: new Set(), outliving: new Set() };
     const die = (cause: unknown) => {
       if (this.#thread === thread) this.#thread = undefined;
       for (const user of thread.users) user(new Error("expected the thread that keeps leases to run, but it ended", { cause }));

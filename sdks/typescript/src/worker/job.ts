@@ -66,9 +66,10 @@ export class Job {
   #controller: AbortController | undefined;
   #timer: NodeJS.Timeout | undefined;
   #earlierProgress: Uint8Array;
+  readonly #isCounted: boolean;
 
   constructor(
-    { serial, task, hasDependency, enqueuedAtMs, firstEnqueuedAtMs, progress, outboxRow, sagaTimes }: Delivered,
+    { serial, task, hasDependency, isCounted, enqueuedAtMs, firstEnqueuedAtMs, progress, outboxRow, sagaTimes }: Delivered,
     host: Host,
   ) {
     this.serial = serial;
@@ -77,6 +78,7 @@ export class Job {
     this.outboxRow = outboxRow;
     this.sagaTimes = sagaTimes ?? {};
     this.host = host;
+    this.#isCounted = isCounted;
     this.#earlierProgress = progress;
     const signal = () => (this.#controller ??= new AbortController()).signal;
     const added: Pick<TaskWithProgress, "enqueuedAt" | "remainingMs" | typeof PROGRESS> = {
@@ -113,7 +115,8 @@ export class Job {
 
   /**
    * Runs a handler. At `deadline` it is told to stop and its message is settled with `late`, but this goes on waiting for it.
-   * If that time is over already, because the process stood still, the handler does not begin.
+   * A counted lease is settled only after that wait. If the time is over already, because the process stood still, the handler
+   * does not begin.
    */
   async limited<T>(deadline: number, late: TaskError, handle: () => T | Promise<T>, onLate?: () => void): Promise<T> {
     const ms = deadline - now();
@@ -237,6 +240,8 @@ export class Job {
         () => work(this),
         (returned, inner) => (inner ? this.#replaced(inner, returned) : this.#resultOf(returned)),
       );
+      // The keeper's timer may be behind this one.
+      if (this.#isCounted && this.interruption && this.interruption.kind !== "release") return this.interruption;
       return output.length > 0 || commit ? { kind: "ack", output, commit } : { kind: "ack" };
     } catch (thrown) {
       if (this.interruption) return this.interruption;

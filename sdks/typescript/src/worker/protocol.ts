@@ -6,10 +6,17 @@ import type { MessagePort } from "node:worker_threads";
 import type { Task, WorkerState } from "./task.js";
 import type { Failure, Verdict } from "./verdict.js";
 
+/** How long the last calls of a stop may take. */
+export const FLUSH_MS = 5_000;
+
 /** Starts a keeper in the thread. Everything else goes over its port. */
 export interface Start {
   port: MessagePort;
   queues: string[];
+  /** Those of them that have only undos. */
+  undoQueues: string[];
+  /** Whether each receive waits to hear of the room in a pool. */
+  needsRoom: boolean;
   concurrency: number;
   leaseMs: number | undefined;
   drainMs: number;
@@ -42,6 +49,8 @@ export interface Delivered {
   /** Identifies the delivery between the two halves. */
   serial: number;
   hasDependency: boolean;
+  /** A limit counts its lease, so that lasts as long as the handler runs. */
+  isCounted: boolean;
   enqueuedAtMs: number;
   /** It differs from `enqueuedAtMs` once the message has been a dead letter. */
   firstEnqueuedAtMs: number;
@@ -63,6 +72,8 @@ export type ToKeeper =
   | { type: "limits"; limits: Limit[] }
   /** A handler has reported this. */
   | { type: "progress"; serial: number; progress: Uint8Array }
+  /** The pool has connections for so many more messages, after this number of batches. */
+  | { type: "room"; room: number; batches: number }
   /** The answer to a ping: the event loop runs. */
   | { type: "pong" }
   /** A test server begins or ends to skip time. */
@@ -78,5 +89,13 @@ export type FromKeeper =
   /** These handlers are to stop. */
   | { type: "interrupt"; serials: number[]; why: string }
   | { type: "warning"; text: string }
-  /** The last message. It says so if a refusal or hung handlers have ended the worker. */
-  | { type: "ended"; isHung: boolean; refusal?: { message: string; reason: string; metadata: Readonly<Record<string, string>> } };
+  /**
+   * It says so if a refusal or hung handlers have ended the worker. With `keepsLeases`, the keeper goes on for the handlers that
+   * still run, until either half closes the port.
+   */
+  | {
+      type: "ended";
+      isHung: boolean;
+      keepsLeases: boolean;
+      refusal?: { message: string; reason: string; metadata: Readonly<Record<string, string>> };
+    };

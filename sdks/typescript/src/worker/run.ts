@@ -4,21 +4,35 @@ import { AsyncResource } from "node:async_hooks";
 import { hostname } from "node:os";
 import { MessageChannel, type MessagePort } from "node:worker_threads";
 
+import { offAbort, onAbort } from "../abort.js";
 import { RefusedError, textOf } from "../errors.js";
 import { inRange, now, TIMER_MAX_MS, timers, wholeInRange } from "../time.js";
+import type { Connections } from "./connections.js";
 import type { Core } from "./core.js";
 import { Job, type Host, type Work } from "./job.js";
-import { claim, type FromKeeper, type Limit, type ToKeeper } from "./protocol.js";
+import { claim, FLUSH_MS, type FromKeeper, type Limit, type ToKeeper } from "./protocol.js";
 import { markRunning, markStarting } from "./starting.js";
-import type { WorkerOptions, WorkerState } from "./task.js";
+import type { Task, WorkerOptions, WorkerState } from "./task.js";
 import type { Failure, Verdict } from "./verdict.js";
 
 /** Handlers are started for this long at a time. Then the event loop gets a turn, for verdicts, signals and timers. */
 const SLICE_MS = 5;
 const RELEASE: Verdict = { kind: "release" };
 
-/** Works on these queues until the signal is aborted, the server refuses, or all handlers hang. */
-export async function runWorker(core: Core, queues: string[], options: WorkerOptions, work: Work): Promise<void> {
+/** Where a worker's messages come from, and what their handlers need. */
+export interface Source {
+  queues: string[];
+  /** Those of them that have only undos. */
+  undoQueues?: string[];
+  /** Those of the pool in whose transactions handlers run. */
+  connections?: Connections | undefined;
+  /** Default: each message needs one. */
+  needsConnection?: (task: Task) => boolean;
+}
+
+/** Works on its queues until the signal is aborted, the server refuses, or all handlers hang. */
+export async function runWorker(core: Core, source: Source, options: WorkerOptions, work: Work): Promise<void> {
+  const { queues, undoQueues = [] } = source;
   const { signal, name = `${hostname()}:${process.pid}` } = options;
   const concurrency = wholeInRange("concurrency", options.concurrency, 1, 5_000) ?? 8;
   const leaseMs = inRange("leaseMs", options.leaseMs, 1_000, 12 * 3_600_000);
@@ -36,36 +50,40 @@ export async function runWorker(core: Core, queues: string[], options: WorkerOpt
   const endStart = markStarting({ origins, queues });
   report("working");
   const { port1, port2 } = new MessageChannel();
-  const handlers = new Handlers(core, port1, work);
+  const handlers = new Handlers(core, port1, source, work);
   const stop = () => handlers.stop();
   const endRun = markRunning({ origins, setSkipping: (isSkipping) => handlers.setSkipping(isSkipping) });
-  let leaveThread: (() => Promise<void>) | undefined;
-  signal?.addEventListener("abort", stop);
+  let leaveThread: ReturnType<Core["startKeeper"]> | undefined;
+  let outliving: MessagePort | undefined;
+  onAbort(signal, stop);
   try {
-    await new Promise<void>((resolve, reject) => {
+    const { isHung, keepsLeases, refusal } = await new Promise<Extract<FromKeeper, { type: "ended" }>>((resolve, reject) => {
       port1.on("message", (message: FromKeeper) => {
         if (message.type === "state") report(message.state);
         else if (message.type === "receiving") endStart();
-        else if (message.type !== "ended") handlers.onMessage(message);
-        else if (message.isHung) reject(new Error("expected handlers that end at their timeout, but all of them hang"));
-        else if (message.refusal) reject(new RefusedError(message.refusal.message, message.refusal));
-        else resolve();
+        else if (message.type === "ended") resolve(message);
+        else handlers.onMessage(message);
       });
-      leaveThread = core.startKeeper({ port: port2, queues, concurrency, leaseMs, drainMs, name }, reject);
+      const needsRoom = source.connections !== undefined;
+      leaveThread = core.startKeeper({ port: port2, queues, undoQueues, needsRoom, concurrency, leaseMs, drainMs, name }, reject);
     });
+    if (keepsLeases) outliving = port1;
+    if (isHung) throw new Error("expected handlers that end at their timeout, but all of them hang");
+    if (refusal) throw new RefusedError(refusal.message, refusal);
   } finally {
     endStart();
     endRun();
-    signal?.removeEventListener("abort", stop);
-    handlers.interruptAll("the worker has ended");
-    port1.close();
-    await leaveThread?.();
+    offAbort(signal, stop);
+    handlers.end();
+    if (!outliving) port1.close();
+    await leaveThread?.(outliving);
     report("stopped");
   }
 }
 
 class Handlers {
   readonly #port: MessagePort;
+  readonly #source: Source;
   readonly #work: Work;
   readonly #host: Host;
   /** All whose handler has not returned. */
@@ -76,8 +94,16 @@ class Handlers {
   #limits: { serial: number; deadline: number; failure: Failure }[] = [];
   #isStopping = false;
   #hasTurn = false;
+  #batches = 0;
+  #hasEnded = false;
+  #isClosed = false;
+  /** Keeps the process alive for the settlement of a handler that has outlived the worker. */
+  #flushTimer: NodeJS.Timeout | undefined;
+  /** Bound, so that the next jobs do not inherit the context of the one that gave its connection back. */
+  readonly #onRoom = AsyncResource.bind(() => this.#askForTurn());
 
-  constructor(core: Core, port: MessagePort, work: Work) {
+  constructor(core: Core, port: MessagePort, source: Source, work: Work) {
+    this.#source = source;
     this.#port = port;
     this.#work = work;
     this.#host = {
@@ -90,11 +116,18 @@ class Handlers {
       limit: (serial, deadline, failure) => this.#limits.push({ serial, deadline, failure }),
       postLimits: () => this.#postLimits(),
     };
+    source.connections?.workers.add(this.#onRoom);
+    this.#askForTurn();
+    port.once("close", () => {
+      this.#isClosed = true;
+      timers.clearTimeout(this.#flushTimer);
+    });
   }
 
   onMessage(message: Exclude<FromKeeper, { type: "ended" | "state" | "receiving" }>): void {
     switch (message.type) {
       case "delivered":
+        this.#batches++;
         for (const [index, delivered] of message.batch.entries()) {
           const job = new Job(delivered, this.#host);
           this.#jobs.set(job.serial, job);
@@ -114,14 +147,17 @@ class Handlers {
   stop(): void {
     this.#isStopping = true;
     this.#post({ type: "stop" });
+    for (const job of this.#jobs.values()) this.#source.connections?.giveUp(job);
   }
 
   setSkipping(isSkipping: boolean): void {
     this.#post({ type: "skipping", isSkipping });
   }
 
-  interruptAll(why: string): void {
-    this.#interrupt([...this.#jobs.keys()], why);
+  end(): void {
+    this.#hasEnded = true;
+    this.#source.connections?.workers.delete(this.#onRoom);
+    this.#interrupt([...this.#jobs.keys()], "the worker has ended");
   }
 
   #interrupt(serials: number[], why: string): void {
@@ -134,18 +170,33 @@ class Handlers {
     timers.setImmediate(() => {
       this.#hasTurn = false;
       this.#flush();
+      const { connections, needsConnection = () => true } = this.#source;
       const ends = now() + SLICE_MS;
       for (const [job, claimJob] of this.#waiting) {
         if (now() > ends) return this.#askForTurn();
         this.#waiting.delete(job);
         if (!claimJob()) this.#jobs.delete(job.serial);
-        else if (this.#isStopping || job.interruption) this.#returned(job, RELEASE);
+        else if (connections && needsConnection(job.task) && this.#isWanted(job)) void this.#beginWith(connections, job);
         else this.#begin(job);
       }
+      if (connections) this.#post({ type: "room", room: connections.room, batches: this.#batches });
     });
   }
 
+  #isWanted(job: Job): boolean {
+    return !this.#isStopping && !job.interruption;
+  }
+
+  /** This waits only if another worker has taken the free connections during the receive. */
+  async #beginWith(connections: Connections, job: Job): Promise<void> {
+    // The signal closes the connection, even if the handler goes on.
+    onAbort(job.task.signal, () => connections.giveBack(job));
+    await connections.take(job);
+    this.#begin(job);
+  }
+
   #begin(job: Job): void {
+    if (!this.#isWanted(job)) return this.#returned(job, RELEASE);
     // In a context of its own, so that what a handler stores with `enterWith` reaches no other.
     const running = new AsyncResource("TicketrailJob").runInAsyncScope(() => job.run(this.#work));
     void running.then((verdict) => this.#returned(job, verdict));
@@ -154,6 +205,11 @@ class Handlers {
   #returned(job: Job, verdict: Verdict): void {
     this.#jobs.delete(job.serial);
     this.#verdicts.push([job.serial, verdict]);
+    this.#source.connections?.giveBack(job);
+    if (this.#hasEnded && !this.#isClosed) {
+      timers.clearTimeout(this.#flushTimer);
+      this.#flushTimer = timers.setTimeout(() => undefined, FLUSH_MS);
+    }
     if (job.deadline === Infinity) return this.#askForTurn();
     // If another handler blocked the loop before the next turn, the keeper would take this one for late. A microtask is soon
     // enough, and lets handlers that end together share a message.

@@ -142,7 +142,10 @@ export class TaskError extends Error {
     return new TaskError("noEffect", code, text, options);
   }
 
-  /** A dependency is down: the message is held, for at least `delayMs`, and the breaker hears of it. No failure is counted. */
+  /**
+   * A dependency is down: the message is held, for at least `delayMs`, and so is its key if the queue has keys. The breaker hears
+   * of it. No failure is counted.
+   */
   static unavailable(
     text: string,
     options?: { dependency?: string | undefined; delayMs?: number | undefined; cause?: unknown },
