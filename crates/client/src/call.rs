@@ -136,14 +136,14 @@ impl<'a> Changing<'a> {
                 ticket.session().end();
             }
             match attempts.after(ended) {
-                Next::Again(pause) => {
+                // The server may have stored this refusal as the outcome of the request id. No earlier attempt is in doubt, so
+                // the next attempt takes a new id. The old one must not hold up the session's window meanwhile.
+                Next::Again(pause) if answered && !attempts.in_doubt() => {
+                    drop(ticket);
                     tokio::time::sleep(pause).await;
-                    // The server may have stored this refusal as the outcome of the request id. No earlier attempt is
-                    // in doubt, so the next attempt takes a new id.
-                    if answered && !attempts.in_doubt() {
-                        ticket = inner.ticket(&mut attempts).await?;
-                    }
+                    ticket = inner.ticket(&mut attempts).await?;
                 }
+                Next::Again(pause) => tokio::time::sleep(pause).await,
                 Next::NewSession => ticket = inner.ticket(&mut attempts).await?,
                 Next::Stop(stop) => return Err(attempts.error(stop)),
             }

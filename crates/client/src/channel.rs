@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use ticketrail_proto::metadata;
 use tonic::body::Body;
-use tonic::codegen::{Service, http};
+use tonic::codegen::{BoxFuture, Service, http};
 use tonic::transport::{self, Certificate, ClientTlsConfig, Endpoint, Identity};
 
 use crate::dial::Dialer;
-use crate::error::Error;
+use crate::error::{Error, HTTP_413};
 use crate::renewable::Renewable;
 
 /// The timeout for a TLS handshake. The kernel accepts connections for a server that is frozen.
@@ -172,7 +172,7 @@ impl Channel {
 impl Service<http::Request<Body>> for Channel {
     type Response = http::Response<Body>;
     type Error = transport::Error;
-    type Future = <transport::Channel as Service<http::Request<Body>>>::Future;
+    type Future = BoxFuture<Self::Response, Self::Error>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), transport::Error>> {
         self.inner.poll_ready(context)
@@ -185,6 +185,14 @@ impl Service<http::Request<Body>> for Channel {
         if let Some(id) = &self.cluster {
             request.headers_mut().insert(metadata::CLUSTER, id.clone());
         }
-        self.inner.call(request)
+        let calling = self.inner.call(request);
+        Box::pin(async move {
+            let response = calling.await?;
+            // tonic would try to decode the proxy's error page, and report an unknown outcome.
+            if response.status() == http::StatusCode::PAYLOAD_TOO_LARGE {
+                return Ok(tonic::Status::resource_exhausted(HTTP_413).into_http());
+            }
+            Ok(response)
+        })
     }
 }

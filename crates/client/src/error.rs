@@ -102,6 +102,13 @@ impl From<Refusal> for Error {
 /// The text for a call that an older server lacks.
 const UNKNOWN_CALL: &str = "expected a server that knows this call, but it does not; upgrade it";
 
+/// The text of the status that stands for this answer of a proxy.
+pub(crate) const HTTP_413: &str = "HTTP 413 Payload Too Large";
+/// What proxies say of a request that is too large: those for HTTP, and those built on gRPC. They give no reason to go by.
+const TOO_LARGE: [&str; 2] = ["Payload Too Large", "message larger than max"];
+/// The metadata of such a refusal.
+const REFUSED_BY: (&str, &str) = ("refused_by", "proxy");
+
 /// The server refused a whole call, or one item of a list. Nothing happened.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
@@ -144,6 +151,23 @@ impl Refusal {
         Part::parse(self.metadata.get("part")?, self.metadata.get("index")?)
     }
 
+    /// Whether a proxy has refused the request for its size. The reason is then [`Reason::Invalid`].
+    pub fn is_too_large_for_proxy(&self) -> bool {
+        self.metadata.get(REFUSED_BY.0).is_some_and(|by| by == REFUSED_BY.1)
+    }
+
+    fn too_large_for_proxy(said: &str) -> Self {
+        Self {
+            code: Code::InvalidArgument,
+            reason: Reason::Invalid,
+            text: format!(
+                "expected a request within the proxy's size limit, but it is too large ({said}); raise that limit"
+            ),
+            metadata: BTreeMap::from([(REFUSED_BY.0.to_owned(), REFUSED_BY.1.to_owned())]),
+            retry_after: None,
+        }
+    }
+
     pub(crate) fn from_item(error: v1::ItemError) -> Self {
         Self {
             code: Code::from_i32(error.code),
@@ -163,6 +187,9 @@ impl Refusal {
             }
             Some(_) | None => (Reason::None, BTreeMap::new()),
         };
+        if reason == Reason::None && TOO_LARGE.iter().any(|text| status.message().contains(text)) {
+            return Self::too_large_for_proxy(status.message());
+        }
         if let Some(violation) = details.bad_request().and_then(|bad| bad.field_violations.first()) {
             metadata.entry("field".to_owned()).or_insert_with(|| violation.field.clone());
         }

@@ -14,6 +14,8 @@ use crate::channel::Channel;
 
 /// The largest request and reply; the server has the same limit.
 pub(crate) const MESSAGE_BYTES: usize = 16 << 20;
+/// The most bytes of items in a request that the client merges. Proxies tend to refuse more than 1 MiB.
+pub(crate) const MERGED_BYTES: usize = 256 << 10;
 
 /// A client of a generated gRPC service over `channel`, with the server's limits. It is for streams.
 macro_rules! service {

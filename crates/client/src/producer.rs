@@ -12,8 +12,7 @@ use tokio::task::JoinHandle;
 
 use crate::error::Reason;
 use crate::message::NewMessage;
-use crate::method::MESSAGE_BYTES;
-use crate::method::service;
+use crate::method::{MERGED_BYTES, MESSAGE_BYTES, service};
 use crate::position::Position;
 use crate::retry::{self, Ended};
 use crate::send::{self, Sent};
@@ -22,8 +21,6 @@ use crate::{Client, Error, Queue, Refusal, wire};
 
 /// The most messages in one request.
 const BATCH: usize = 256;
-/// The size at which a request is full, in bytes.
-const BATCH_BYTES: usize = 1 << 20;
 /// The largest message that the producer tries to send. The transport takes no larger request, and would end the
 /// stream. The server's own limit is lower.
 const MESSAGE_BYTES_MAX: usize = MESSAGE_BYTES - (1 << 20);
@@ -239,7 +236,7 @@ struct Driver {
     gathered: Vec<Item>,
     requests: Requests<Vec<Item>>,
     room: Arc<Room>,
-    /// How many streams in a row could not be opened.
+    /// How many streams in a row have ended since the last answer.
     failures: u32,
 }
 
@@ -309,7 +306,7 @@ impl Driver {
         let mut bytes = 0;
         let fitting = |item: &&Item| {
             bytes += item.bytes;
-            bytes <= BATCH_BYTES && item.since <= latest
+            bytes <= MERGED_BYTES && item.since <= latest
         };
         let count = self.gathered.iter().take(BATCH).take_while(fitting).count().max(1);
         let rest = self.gathered.split_off(count);
@@ -318,11 +315,17 @@ impl Driver {
         true
     }
 
+    /// A proxy may limit the bytes of a whole stream, and cut it before any answer. So after a stream without one, the first
+    /// request goes alone.
+    fn may_send(&self) -> bool {
+        self.requests.may_send() && (self.failures < 2 || self.requests.in_flight() == 0)
+    }
+
     async fn drive(&mut self, mut link: ProduceLink) -> Left {
         let outgoing = link.outgoing.clone();
         loop {
             self.requests.wake();
-            while self.requests.may_send() && link.outgoing.capacity() > 0 {
+            while self.may_send() && link.outgoing.capacity() > 0 {
                 if !self.requests.has_ready() && !self.ask() {
                     break;
                 }
@@ -333,7 +336,7 @@ impl Driver {
                     break;
                 }
             }
-            let wants = self.requests.may_send()
+            let wants = self.may_send()
                 && (self.requests.has_ready() || !self.gathered.is_empty())
                 && link.outgoing.capacity() == 0;
             let takes = !self.closed && self.gathered.len() < BATCH;

@@ -234,6 +234,10 @@ pub struct Delivery {
     /// The UUID of the outbox's row that has sent it to this queue.
     pub(crate) outbox_row: Option<String>,
     own_limits_only: bool,
+    /// Whether a `max_leased` counts its lease.
+    pub(crate) is_counted: bool,
+    /// Whether the server holds its key if it is settled as unavailable.
+    pub(crate) holds_key: bool,
     client: Client,
     /// The delivery's place in the consumer that received it. `None`: it did not come from a consumer, and is settled by a
     /// call.
@@ -261,6 +265,8 @@ impl Delivery {
             progress: delivery.progress,
             first_enqueued_at: delivery.first_enqueued_at.map(|at| wire::some_time(Some(at))),
             own_limits_only: delivery.own_limits_only,
+            is_counted: delivery.lease_counted.unwrap_or(delivery.limited),
+            holds_key: delivery.holds_key,
             client: client.clone(),
             hold: None,
             lease_ends: from + remaining,

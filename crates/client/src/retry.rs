@@ -14,6 +14,7 @@
 
 mod ended;
 
+use std::any::Any;
 use std::hash::{BuildHasher as _, Hasher as _, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -118,6 +119,10 @@ pub(crate) struct Attempts {
     retries: bool,
     /// The addresses of the cluster, if there are several.
     addresses: Option<Arc<str>>,
+    /// The refusals that the caller handles itself.
+    stops_at: &'static [Reason],
+    /// Its place among the calls in flight.
+    place: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 impl Attempts {
@@ -137,6 +142,8 @@ impl Attempts {
             first_timeout: Duration::MAX,
             retries: true,
             addresses: None,
+            stops_at: &[],
+            place: None,
         }
     }
 
@@ -150,6 +157,16 @@ impl Attempts {
     /// node had been tried.
     pub(crate) fn among(self, addresses: Option<Arc<str>>) -> Self {
         Self { addresses, ..self }
+    }
+
+    /// Ends the call as refused at any of these reasons, even if an earlier attempt is in doubt.
+    pub(crate) fn stopping_at(self, stops_at: &'static [Reason]) -> Self {
+        Self { stops_at, ..self }
+    }
+
+    /// Keeps `place` until the call ends, or begins to wait for room.
+    pub(crate) fn holding(self, place: impl Any + Send + Sync) -> Self {
+        Self { place: Some(Arc::new(place)), ..self }
     }
 
     /// Gives the first attempt no more than `timeout`.
@@ -186,6 +203,8 @@ impl Attempts {
             first_timeout: Duration::MAX,
             retries: self.retries,
             addresses: self.addresses.clone(),
+            stops_at: &[],
+            place: None,
         }
     }
 
@@ -246,7 +265,14 @@ impl Attempts {
     }
 
     fn refused(&mut self, refusal: Refusal, now: Instant) -> Next {
+        if self.stops_at.contains(&refusal.reason) {
+            return Next::Stop(Stop::Refused(refusal));
+        }
         match refusal.reason {
+            // The earlier attempt may have gone another way.
+            Reason::Invalid if self.in_doubt && refusal.is_too_large_for_proxy() => {
+                Next::Stop(Stop::Unknown(refusal.text))
+            }
             // Nothing changes until an operator finalizes the upgrade.
             Reason::Upgrading if refusal.retry_after.is_none() && !self.in_doubt => {
                 Next::Stop(Stop::Unavailable(refusal.text, Some(refusal.reason)))
@@ -270,6 +296,7 @@ impl Attempts {
                 if !self.policy.wait_for_room && !self.in_doubt {
                     return Next::Stop(Stop::Refused(refusal));
                 }
+                drop(self.place.take());
                 // The server says when to retry. The jitter keeps many clients from coming back at the same time.
                 let wait = refusal.retry_after.unwrap_or_default() + self.backoff();
                 self.again(wait, now, Stop::Refused(refusal))
@@ -546,6 +573,25 @@ mod tests {
         let made = now();
         assert_eq!(kind(&begin().since(made).decide(full(), made + Duration::from_secs(5))), Kind::Again);
         assert_eq!(kind(&begin().since(made).decide(full(), made + Duration::from_secs(9))), Kind::Refused);
+    }
+
+    #[test]
+    fn a_call_that_waits_for_room_is_not_in_flight() {
+        let place = Arc::new(());
+        let mut attempts = Attempts::begin(&RetryPolicy::default(), true, Duration::ZERO).holding(Arc::clone(&place));
+        for (reason, holders) in [(Reason::NoQuorum, 2), (Reason::QueueFull, 1)] {
+            attempts.after(Ended::Refused(refusal(reason)));
+            assert_eq!(Arc::strong_count(&place), holders);
+        }
+    }
+
+    #[test]
+    fn a_proxy_that_refuses_a_size_says_nothing_of_earlier_attempts() {
+        let large = || Ended::from_status(&tonic::Status::resource_exhausted(crate::error::HTTP_413));
+        assert_eq!(
+            [false, true].map(|in_doubt| after(large(), in_doubt, false, true).0),
+            [Kind::Refused, Kind::Unknown]
+        );
     }
 
     #[test]

@@ -185,7 +185,7 @@ impl Settlement {
 }
 
 /// The size of a settlement's data without its token, in bytes.
-pub(crate) fn said(settlement: &v1::Settlement) -> usize {
+fn said(settlement: &v1::Settlement) -> usize {
     match &settlement.verdict {
         Some(
             Verdict::Retry(v1::Retry { code, text, progress, stack_trace, .. })

@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
 use self::items::Item;
+use crate::method::MERGED_BYTES;
 use crate::retry::{Attempts, Ended, Next, Stop};
 use crate::{Client, Error};
 
@@ -25,7 +26,7 @@ const IN_FLIGHT: usize = 4;
 const LONGEST_WAIT: Duration = Duration::from_millis(10);
 /// An item with less time than this does not wait.
 const LEAST_TIME: Duration = Duration::from_millis(100);
-/// A larger item goes alone. So a full call stays below the server's limit of 4 MiB.
+/// A larger item goes alone.
 const ITEM_BYTES: usize = 32 << 10;
 /// How much longer than its deadline an item waits for its call, whose error says more.
 const CALL_FIRST: Duration = Duration::from_millis(100);
@@ -58,6 +59,8 @@ struct Waiting<T: Item> {
 struct Gathering<T: Item> {
     in_flight: usize,
     waiting: Vec<Waiting<T>>,
+    /// The size of the items in `waiting`.
+    bytes: usize,
     /// Sends `waiting` after [`LONGEST_WAIT`].
     timer: Option<AbortHandle>,
 }
@@ -135,12 +138,18 @@ impl<T: Item> Place<T> {
 
     fn enter(self: &Arc<Self>, item: T, since: Instant) -> Entered<T> {
         let mut all = self.lock();
-        let empty = || Gathering { in_flight: 0, waiting: Vec::new(), timer: None };
+        let empty = || Gathering { in_flight: 0, waiting: Vec::new(), bytes: 0, timer: None };
         let gathering = all.entry(self.destination.clone()).or_insert_with(empty);
         if gathering.in_flight < IN_FLIGHT {
             gathering.in_flight += 1;
             return Entered::Alone(item, InFlight(Arc::clone(self)));
         }
+        let bytes = gathering.bytes + item.encoded_len();
+        if bytes > MERGED_BYTES {
+            self.send_waiting(all);
+            return self.enter(item, since);
+        }
+        gathering.bytes = bytes;
         let (reply, replied) = oneshot::channel();
         gathering.waiting.push(Waiting { item, since, reply });
         if gathering.waiting.len() == T::MOST {
@@ -160,6 +169,7 @@ impl<T: Item> Place<T> {
     fn send_waiting(self: &Arc<Self>, mut all: MutexGuard<'_, HashMap<Destination, Gathering<T>>>) {
         let Some(gathering) = all.get_mut(&self.destination).filter(|found| !found.waiting.is_empty()) else { return };
         let (waiting, timer) = (std::mem::take(&mut gathering.waiting), gathering.timer.take());
+        gathering.bytes = 0;
         gathering.in_flight += 1;
         // A runtime that has stopped drops the call at once, and that needs the lock.
         drop(all);
@@ -184,12 +194,11 @@ where
     let Some(runtime) = inner.sharing.runtime.clone().filter(|_| may_share) else { return alone(item, attempts).await };
     let destination = Destination { namespace: client.shared_namespace(), name: name.to_owned() };
     let place = Arc::new(Place { client: client.clone(), destination, runtime, items: PhantomData });
-    let mut _in_flight = None;
     while attempts.time_left() >= LEAST_TIME {
         let replied = match place.enter(item, attempts.started()) {
             Entered::Gathers(replied) => replied,
             Entered::Alone(back, in_flight) => {
-                (item, _in_flight) = (back, Some(in_flight));
+                (item, attempts) = (back, attempts.holding(in_flight));
                 break;
             }
         };

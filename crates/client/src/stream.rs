@@ -270,13 +270,11 @@ impl<T> Requests<T> {
     }
 
     /// The server refused a list as invalid, maybe because of one item. So each half is sent again by itself, until
-    /// that item is alone. Returns the request if it cannot be halved: it has one item, or an earlier attempt is in
-    /// doubt.
+    /// that item is alone. Returns the request if it cannot be halved: it has one item.
     pub(crate) fn halve(&mut self, asked: Asked<T>, halves: impl FnOnce(T) -> Result<[T; 2], T>) -> Option<Asked<T>> {
-        let Asked { place, ticket, attempts, work } = asked;
-        if attempts.in_doubt() {
-            return Some(Asked { place, ticket, attempts, work });
-        }
+        let Asked { place, ticket, mut attempts, work } = asked;
+        // An earlier attempt was just as invalid.
+        attempts.is_known();
         match halves(work) {
             Ok([first, second]) => {
                 for work in [first, second] {

@@ -11,9 +11,11 @@ mod handler;
 mod health;
 mod job;
 mod lease;
+mod order;
 mod phase;
 mod prefetch;
 mod receiver;
+mod slots;
 mod thread;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -41,12 +43,8 @@ use crate::{Client, Commit, Error, Queue, wire};
 
 /// How long running handlers may go on by default after the worker is asked to stop.
 const DRAIN: Duration = Duration::from_secs(20);
-/// How long a handler's slot rests by default after a dependency was unavailable.
-const PAUSE: Duration = Duration::from_secs(1);
 /// The maximum size of an output, in bytes.
 pub(crate) const OUTPUT: usize = 64 << 10;
-/// The longest such rest.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// What a handler gets beside the decoded body: the message and its counters.
 #[derive(Debug, Clone, PartialEq)]
@@ -85,15 +83,16 @@ pub enum TaskError {
         text: String,
     },
     /// A dependency of the queue did not answer, or is out of order. No failure is counted, the message is held for up to a
-    /// minute, and the breaker of the dependency hears of it.
+    /// minute, and the breaker of the dependency hears of it. If the message has a key, that is held too: for a few seconds, or
+    /// as [`TaskContext::retry_after`] says.
     #[error("a dependency is unavailable: {text}")]
     Unavailable {
         /// The name of the dependency, if the queue names several. Empty: all dependencies of the queue.
         dependency: String,
         /// An error text for people.
         text: String,
-        /// How long the handler's slot rests, at most 60 s. `None`: 1 s, and not at all if the queue names a dependency,
-        /// because a breaker slows its workers down by itself.
+        /// How long the handler's slot rests, at most 60 s. `None`: 1 s, and not at all if the queue names a dependency
+        /// or the message has a key, because the server then holds back the right messages.
         pause: Option<Duration>,
     },
 }
@@ -203,7 +202,8 @@ pub struct Worked {
     pub rejected: u64,
     /// Given back: not done, and no failure counted. This includes those whose dependency was unavailable.
     pub released: u64,
-    /// Settled in vain: the lease had ended, or no answer came. The message may be delivered again.
+    /// Settled in vain: the lease had ended, or no answer came. The message may be delivered again. This includes those
+    /// whose work [still ran](Worker::timeout) when the worker ended.
     pub lost: u64,
 }
 
@@ -270,6 +270,8 @@ impl Worked {
 pub struct Worker {
     queue: Queue,
     also: Vec<String>,
+    /// A participant's queues that have only undos. `None`: it is a plain worker.
+    pub(crate) undo_queues: Option<Vec<String>>,
     concurrency: usize,
     prefetch: Option<usize>,
     lease: Option<Duration>,
@@ -279,6 +281,7 @@ pub struct Worker {
     drain: Duration,
     grace: Duration,
     report: Report,
+    warnings: Report,
     listener: Option<Listener>,
 }
 
@@ -288,6 +291,7 @@ impl Worker {
         Self {
             queue: queue.clone(),
             also: Vec::new(),
+            undo_queues: None,
             concurrency: 8,
             prefetch: None,
             lease: None,
@@ -297,6 +301,7 @@ impl Worker {
             drain: DRAIN,
             grace: Duration::ZERO,
             report: Report::default(),
+            warnings: Report::new(|_| {}),
             listener: None,
         }
     }
@@ -313,8 +318,15 @@ impl Worker {
         self
     }
 
+    /// Runs no more handlers than this, because each needs one of so many connections.
+    pub(crate) fn at_most(self, connections: usize) -> Self {
+        let handlers = self.concurrency.min(connections);
+        self.concurrency(handlers)
+    }
+
     /// The maximum number of messages at one time, including those of running handlers. At least as many as handlers,
-    /// and at most twice as many. Default: twice as many. A queue with limits gives no more messages than there are handlers.
+    /// and at most twice as many. Default: twice as many, and for a participant as many.
+    /// A queue with limits gives no more messages than there are handlers.
     pub fn prefetch(mut self, messages: usize) -> Self {
         self.prefetch = Some(messages);
         self
@@ -339,6 +351,9 @@ impl Worker {
     ///
     /// A handler that blocks its thread cannot be dropped. Its message is settled a second later all the same, and it keeps its
     /// slot until it yields. If all slots stay blocked for five timeouts, and at least 5 s, the worker ends with an error.
+    ///
+    /// If a `max_leased` of the queue, the key or a dependency counts the lease, it is kept until such a handler yields, and until
+    /// the work of [`TaskContext::run_to_end`] has ended. That also holds after the worker has ended, while the process lives.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
@@ -367,6 +382,13 @@ impl Worker {
     /// As [`ConsumerBuilder::report`](crate::ConsumerBuilder::report). It is called on the worker's thread, and must not block.
     pub fn report(mut self, report: impl Fn(&str) + Send + Sync + 'static) -> Self {
         self.report = Report::new(report);
+        self
+    }
+
+    /// For programs without a `tracing` subscriber: calls `warn` when a message cannot be settled, or when overdue work keeps
+    /// its lease. It must not block.
+    pub fn on_warning(mut self, warn: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        self.warnings = Report::new(warn);
         self
     }
 
@@ -455,6 +477,7 @@ impl Worker {
         let Self {
             queue,
             also,
+            undo_queues,
             concurrency,
             prefetch,
             lease,
@@ -464,6 +487,7 @@ impl Worker {
             drain,
             grace,
             report,
+            warnings,
             listener,
         } = self;
         let client = queue.client().clone();
@@ -478,11 +502,13 @@ impl Worker {
                 fences: client.fences(),
                 ..Default::default()
             },
+            undo_queues,
             concurrency,
             prefetch: prefetch.unwrap_or(usize::MAX).clamp(concurrency, 2 * concurrency),
             drain,
             options: Options { lease, stop_when_lost, timeout, grace },
             report,
+            warnings,
             health: Health::new(concurrency, listener),
             start: handler::in_this_runtime(handler, client.hooks.clone(), phases.clone()),
             phase: phase.clone(),

@@ -14,8 +14,8 @@ const MESSAGES: usize = 1_000;
 const EVENT: usize = 64;
 /// A change of a saga counts as this many messages, since it may start many steps.
 const SAGA: usize = 16;
-/// The most bytes in a commit. The server takes 4 MiB.
-const BYTES: usize = 4 << 20;
+/// The most bytes in a commit of several rows. Proxies tend to refuse more than 1 MiB.
+const BYTES: usize = 256 << 10;
 /// How long a queue or topic is left out, unless the server names a time.
 const LEFT_OUT: Duration = Duration::from_secs(1);
 
@@ -103,6 +103,8 @@ impl Verdict {
             Some(index) => Verdict::LeaveOut(index, refusal.retry_after.unwrap_or(LEFT_OUT)),
             None if refusal.reason == Reason::SingletonLost => Verdict::Lost,
             None if is_invalid && batch.len() > 1 => Verdict::Halve,
+            // Nothing is wrong with the row: it goes out once the limit is raised.
+            None if refusal.is_too_large_for_proxy() => Verdict::LeaveOut(0, LEFT_OUT),
             None if is_invalid => Verdict::Refuse(0),
             None => Verdict::Pause(refusal.retry_after.unwrap_or(LEFT_OUT)),
         }
@@ -247,5 +249,9 @@ mod tests {
         assert_eq!(judge(Reason::DiskLow, None, long), Verdict::Pause(3 * second));
         assert_eq!(judge(Reason::SingletonLost, None, None), Verdict::Lost);
         assert_eq!(Verdict::of(&refusal(Reason::Invalid, None, None), &batch[..1]), Verdict::Refuse(0));
+        let metadata = [("refused_by".to_owned(), "proxy".to_owned())].into();
+        let of_proxy = Refusal { metadata, ..refusal(Reason::Invalid, None, None) };
+        assert_eq!(Verdict::of(&of_proxy, &batch), Verdict::Halve);
+        assert_eq!(Verdict::of(&of_proxy, &batch[..1]), Verdict::LeaveOut(0, second));
     }
 }

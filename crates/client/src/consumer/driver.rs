@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
 use super::outbox::{Extend, Hold, Inner, Outbox, Settle};
-use crate::method::service;
+use crate::method::{MERGED_BYTES, service};
 use crate::outage::{Outage, Report};
 use crate::position::Position;
 use crate::receive::Delivery;
@@ -19,8 +19,6 @@ use crate::{Client, Error, settle, wire};
 
 /// The most settlements or extensions in one request.
 const BATCH: usize = 1_000;
-/// The size at which a request of settlements is full, in bytes.
-const BATCH_BYTES: usize = 1 << 20;
 /// The longest time between two stamps. A lease may seem to end earlier than it does, by up to this time.
 const STAMP_EVERY: Duration = Duration::from_secs(5);
 /// The shortest time between two stamps.
@@ -222,8 +220,8 @@ impl Driver {
         while !self.settles.is_empty() {
             let mut bytes = 0;
             let fitting = |settle: &&Settle| {
-                bytes += settle::said(&settle.settlement);
-                bytes <= BATCH_BYTES
+                bytes += prost::Message::encoded_len(&settle.settlement);
+                bytes <= MERGED_BYTES
             };
             let count = self.settles.iter().take(BATCH).take_while(fitting).count().max(1);
             let rest = self.settles.split_off(count);

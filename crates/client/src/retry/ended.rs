@@ -35,9 +35,9 @@ impl Ended {
         Self::said(Refusal::from_status(status), || sources(status))
     }
 
-    /// Whether the server found the request itself invalid.
+    /// Whether the server found the request itself invalid. Then no earlier attempt of it has had an effect either.
     pub(crate) fn is_invalid(&self) -> bool {
-        matches!(self, Ended::Refused(refusal) if refusal.reason == Reason::Invalid)
+        matches!(self, Ended::Refused(refusal) if refusal.reason == Reason::Invalid && !refusal.is_too_large_for_proxy())
     }
 
     /// The reason, as text.

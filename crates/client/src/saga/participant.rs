@@ -17,6 +17,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A worker that carries out steps of sagas, and undoes them.
 ///
+/// It serves undos first, and later steps before earlier ones, in whatever order you name them. No queue starves.
+///
 /// Messages come at least once, and an undo may overtake its step. The participant keeps both from your handlers, with the
 /// help of an [inbox](super::inbox):
 ///
@@ -81,6 +83,8 @@ pub struct Participant<I> {
     queues: Vec<String>,
     handlers: BTreeMap<Place, Handler<I>>,
     worker: Box<dyn FnOnce(Worker) -> Worker + Send>,
+    /// For the handlers that run in a transaction: how many connections the inbox has.
+    pub(super) connections: BTreeMap<Place, usize>,
     pub(super) shared: Shared<I>,
 }
 
@@ -115,7 +119,14 @@ impl<I: Inbox> Participant<I> {
     pub fn new(client: &Client, inbox: I) -> Self {
         let shared = Shared { inbox: Arc::new(inbox), timeout: TIMEOUT, asks: Arc::default() };
         let (queues, handlers) = (Vec::new(), BTreeMap::new());
-        Self { client: client.clone(), queues, handlers, worker: Box::new(|worker| worker), shared }
+        Self {
+            client: client.clone(),
+            queues,
+            handlers,
+            worker: Box::new(|worker| worker),
+            connections: BTreeMap::new(),
+            shared,
+        }
     }
 
     /// Carries out the steps that come from this queue. The handler gets the saga's input, decoded from JSON.
@@ -243,7 +254,7 @@ impl<I: Inbox> Participant<I> {
     /// # Errors
     /// [`Error::Config`] if it has no steps, or asks about undos that it does not have; otherwise as for [`Worker::run`].
     pub async fn run(self, shutdown: impl Future<Output = ()>) -> Result<Worked, Error> {
-        let Self { client, queues, handlers, worker, shared } = self;
+        let Self { client, queues, handlers, worker, connections, shared } = self;
         let Some((first, more)) = queues.split_first() else {
             return Err(Error::Config { expected: "a participant with a step or an undo", got: "none".to_owned() });
         };
@@ -251,6 +262,13 @@ impl<I: Inbox> Participant<I> {
             return Err(Error::Config { expected: "a queue of an undo in `ask`", got: queue.clone() });
         }
         let receiving = more.iter().fold(client.queue(first).worker(), |worker, queue| worker.also(queue));
+        // A step that waits here would come before an undo that is due.
+        let mut receiving = worker(receiving.prefetch(0));
+        let has_no_step = |queue: &&String| !handlers.contains_key(&((*queue).clone(), false));
+        receiving.undo_queues = Some(queues.iter().filter(has_no_step).cloned().collect());
+        if connections.len() == handlers.len() {
+            receiving = connections.into_values().fold(receiving, Worker::at_most);
+        }
         let inbox = Arc::clone(&shared.inbox);
         let handler = move |task: Task, context: TaskContext| {
             let found = find(&client, &handlers, task, context);
@@ -259,7 +277,7 @@ impl<I: Inbox> Participant<I> {
             async move { handling?.await }
         };
         tokio::select! {
-            worked = worker(receiving).run_with_context(handler, shutdown, std::future::pending()) => worked,
+            worked = receiving.run_with_context(handler, shutdown, std::future::pending()) => worked,
             never = inbox.keep_pruning() => match never {},
         }
     }

@@ -10,6 +10,9 @@ use crate::retry::{Attempts, Ended, Next, Stop};
 use crate::session::Taken;
 use crate::{Error, Position, Refusal};
 
+/// The metadata with the number of items, each of which a quota counts as a request.
+const SHARED: &str = "ticketrail-shared";
+
 /// Why a call has no results.
 enum Failed {
     /// It has had no effect, and the cause may lie in one item.
@@ -66,7 +69,8 @@ async fn call<T: Item>(place: &Place<T>, list: &[Waiting<T>], mut attempts: Atte
     }
     loop {
         let items = list.iter().map(|waiting| waiting.item.clone()).collect();
-        let request = Request::new(T::request(ticket.id(attempts.in_doubt()), &place.destination, items));
+        let mut request = Request::new(T::request(ticket.id(attempts.in_doubt()), &place.destination, items));
+        request.metadata_mut().insert(SHARED, list.len().into());
         let ended = match inner.attempt(request, Duration::ZERO, attempts.attempt_timeout(), T::call).await {
             Ok((_, results)) if results.len() != list.len() => {
                 let found = format!("{} for {} items", results.len(), list.len());
@@ -83,6 +87,9 @@ async fn call<T: Item>(place: &Place<T>, list: &[Waiting<T>], mut attempts: Atte
             Err(ended) => ended,
         };
         tracing::debug!(?ended, items = list.len(), "attempt of a shared call failed");
+        if ended.is_invalid() {
+            return Err(Failed::Alone);
+        }
         if ended.is_session_expired() {
             ticket.session().end();
         }

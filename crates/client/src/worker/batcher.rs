@@ -1,14 +1,16 @@
 //! Sends a worker's settlements, or its extensions, in batches. Each kind has its own batcher, so neither waits for the other.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ticketrail_proto::methods::queue_service;
 use ticketrail_proto::v1;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use super::thread::{Owned, ended_early};
 use crate::call::Attempt;
+use crate::method::MERGED_BYTES;
 use crate::position::Position;
 use crate::retry::{self, Attempts};
 use crate::stream::halves;
@@ -16,22 +18,19 @@ use crate::{Client, Error, Reason, Refusal, Settled, settle};
 
 /// The most items in one request.
 const BATCH: usize = 1_000;
-/// The size at which a request is full, in bytes.
-const BATCH_BYTES: usize = 1 << 20;
 /// The most unanswered requests. Items that come meanwhile gather for the next one.
 const IN_FLIGHT: usize = 4;
 /// The least time for the answer to an extension.
 const PATIENCE_LEAST: Duration = Duration::from_secs(1);
+/// The refusals of a whole request that one item can cause.
+const OF_ONE_ITEM: &[Reason] = &[Reason::Invalid, Reason::PermissionDenied, Reason::Upgrading, Reason::DiskLow];
 
 /// The result of each item of a request.
 type Results<T> = Result<Vec<Result<T, Refusal>>, Error>;
 
 /// What a batch consists of.
-pub(super) trait Item: Clone + Send + Sync + 'static {
+pub(super) trait Item: prost::Message + Clone + 'static {
     type Answer: Send;
-
-    /// The size of its data, in bytes.
-    fn size(&self) -> usize;
 
     /// Fits the attempts of a request to this item, whose lease `ends` then.
     fn fit(&self, attempts: Attempts, ends: Instant) -> Attempts;
@@ -45,10 +44,6 @@ pub(super) trait Item: Clone + Send + Sync + 'static {
 
 impl Item for v1::Settlement {
     type Answer = Settled;
-
-    fn size(&self) -> usize {
-        settle::said(self)
-    }
 
     fn fit(&self, attempts: Attempts, ends: Instant) -> Attempts {
         // What is done would be done again. What is given back only waits.
@@ -72,10 +67,6 @@ impl Item for v1::Settlement {
 impl Item for v1::Extension {
     /// What is left of the lease.
     type Answer = Duration;
-
-    fn size(&self) -> usize {
-        0
-    }
 
     fn fit(&self, attempts: Attempts, ends: Instant) -> Attempts {
         // If the request is lost, the repeat should still be in time.
@@ -125,49 +116,77 @@ impl<T: Item> Batcher<T> {
 
 async fn gather<T: Item>(client: Client, mut waiting: mpsc::Receiver<Asked<T>>) {
     let (mut requests, mut list) = (JoinSet::new(), Vec::new());
+    let places = Arc::new(Semaphore::new(IN_FLIGHT));
     while !list.is_empty() || waiting.recv_many(&mut list, BATCH).await > 0 {
         while requests.try_join_next().is_some() {}
-        if requests.len() >= IN_FLIGHT {
-            requests.join_next().await;
-        }
+        // Nobody closes the semaphore.
+        let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
         // Handlers tend to end together.
         tokio::task::yield_now().await;
         list.extend(std::iter::from_fn(|| waiting.try_recv().ok()).take(BATCH - list.len()));
         let mut bytes = 0;
         let fits = |asked: &&Asked<T>| {
-            bytes += asked.item.size();
-            bytes <= BATCH_BYTES
+            bytes += asked.item.encoded_len();
+            bytes <= MERGED_BYTES
         };
         let rest = list.split_off(list.iter().take_while(fits).count().max(1));
-        requests.spawn(deliver(client.clone(), std::mem::replace(&mut list, rest)));
+        requests.spawn(deliver(client.clone(), std::mem::replace(&mut list, rest), place));
     }
 }
 
 /// Gets a result for each item of a list. The deadline counts from when the last one was asked for.
-async fn deliver<T: Item>(client: Client, list: Vec<Asked<T>>) {
+async fn deliver<T: Item>(client: Client, list: Vec<Asked<T>>, place: OwnedSemaphorePermit) {
     let since = list.iter().map(|asked| asked.at).max().unwrap_or_else(retry::now);
     let attempts = client.reading().attempts(true, Duration::ZERO).since(since);
     let attempts = list.iter().fold(attempts, |attempts, asked| asked.item.fit(attempts, asked.lease_ends));
-    let mut lists = vec![list];
-    while let Some(list) = lists.pop() {
-        let items = list.iter().map(|asked| asked.item.clone()).collect();
-        match T::send(&client, attempts.clone(), items).await {
-            Ok(results) if results.len() == list.len() => {
-                let left_over = answer(list, results, attempts.is_over());
-                lists.extend((!left_over.is_empty()).then_some(left_over));
+    let hasty = attempts.clone().stopping_at(OF_ONE_ITEM);
+    let Some(refused) = send(client.clone(), hasty.clone(), list).await else { return };
+    // What follows may take long, and must hold up no later item.
+    drop(place);
+    let mut parts = JoinSet::new();
+    parts.spawn(std::future::ready(Some(refused)));
+    while let Some(ended) = parts.join_next().await {
+        let Ok(Some((list, error))) = ended else { continue };
+        // Each half is sent by itself until the cause is alone. Even after doubt that is safe: a lease is settled only once.
+        match halves(list) {
+            Ok(both) => {
+                for half in both {
+                    parts.spawn(send(client.clone(), hasty.clone(), half));
+                }
             }
-            Ok(results) => {
-                let found = format!("{} results for {} items", results.len(), list.len());
-                fail(list, &Error::Protocol { expected: "a result for each item of the list", found });
+            Err(alone) if matches!(error.reason(), Some(Reason::Upgrading | Reason::DiskLow)) => {
+                let waiting = send(client.clone(), attempts.clone(), alone);
+                parts.spawn(async move {
+                    let (alone, error) = waiting.await?;
+                    fail(alone, &error);
+                    None
+                });
             }
-            // One item may be the cause, so each half is sent by itself until that item is alone.
-            Err(error) if error.reason() == Some(&Reason::Invalid) => match halves(list) {
-                Ok([first, second]) => lists.extend([second, first]),
-                Err(alone) => fail(alone, &error),
-            },
-            Err(error) => fail(list, &error),
+            Err(alone) => fail(alone, &error),
         }
     }
+}
+
+/// Sends a list, and hands out its results. Returns it if it is refused, and one of its items may be the cause.
+async fn send<T: Item>(client: Client, attempts: Attempts, mut list: Vec<Asked<T>>) -> Option<(Vec<Asked<T>>, Error)> {
+    while !list.is_empty() {
+        let items = list.iter().map(|asked| asked.item.clone()).collect();
+        match T::send(&client, attempts.clone(), items).await {
+            Ok(results) if results.len() == list.len() => list = answer(list, results, attempts.is_over()),
+            Ok(results) => {
+                let found = format!("{} results for {} items", results.len(), list.len());
+                fail(
+                    std::mem::take(&mut list),
+                    &Error::Protocol { expected: "a result for each item of the list", found },
+                );
+            }
+            Err(error) if error.reason().is_some_and(|reason| OF_ONE_ITEM.contains(reason)) => {
+                return Some((list, error));
+            }
+            Err(error) => fail(std::mem::take(&mut list), &error),
+        }
+    }
+    None
 }
 
 /// Hands out the results. Returns the items to send again: the others had filled the log entry.

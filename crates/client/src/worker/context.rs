@@ -25,6 +25,11 @@ pub struct TaskContext(watch::Sender<State>);
 #[derive(Debug)]
 struct State {
     must_stop: bool,
+    is_counted: bool,
+    /// The futures of [`TaskContext::run_to_end`] that have not ended.
+    unfinished: usize,
+    /// Whether the worker is done with the message, or the runtime has dropped such a future.
+    is_over: bool,
     lease_ends: Instant,
     delay: Duration,
     /// The failure that vouches for all attempts.
@@ -41,6 +46,25 @@ struct State {
     report: Report,
 }
 
+/// Counts as unfinished work.
+struct Unfinished {
+    context: TaskContext,
+    has_ended: bool,
+}
+
+impl Unfinished {
+    fn end(mut self) {
+        self.has_ended = true;
+    }
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        let has_ended = self.has_ended || std::thread::panicking();
+        self.context.0.send_modify(|state| if has_ended { state.unfinished -= 1 } else { state.is_over = true });
+    }
+}
+
 impl TaskContext {
     /// Waits until the handler is asked to stop: its time is over, or the drain time is, or its lease is lost and the worker
     /// [stops for that](crate::Worker::stop_when_lost). If the handler then succeeds within its
@@ -50,14 +74,51 @@ impl TaskContext {
         let _ = self.0.subscribe().wait_for(|state| state.must_stop).await;
     }
 
+    /// Awaits work that would go on if its future were dropped, such as a blocking task or a request to a slow service.
+    ///
+    /// If a `max_leased` counts the lease, `work` gets a task of its own, and outlives a handler that is dropped. The message is
+    /// not settled before it has ended, so the limit holds. It is dropped only once the lease is lost. For other leases, this is
+    /// `work.await`.
+    ///
+    /// ```no_run
+    /// # use ticketrail_client::{Task, TaskContext, TaskError};
+    /// # fn print(_: Task) {}
+    /// async fn handle(task: Task, context: TaskContext) -> Result<(), TaskError> {
+    ///     let printing = tokio::task::spawn_blocking(|| print(task));
+    ///     context.run_to_end(printing).await.map_err(|error| TaskError::retry("PRINTER", error))
+    /// }
+    /// ```
+    pub async fn run_to_end<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> T {
+        if !self.0.borrow().is_counted {
+            return work.await;
+        }
+        self.0.send_modify(|state| state.unfinished += 1);
+        let (unfinished, mut states) = (Unfinished { context: self.clone(), has_ended: false }, self.0.subscribe());
+        let working = tokio::spawn(async move {
+            tokio::select! {
+                done = work => {
+                    unfinished.end();
+                    Some(done)
+                }
+                _ = states.wait_for(|state| state.is_over) => None,
+            }
+        });
+        match working.await {
+            Ok(Some(done)) => done,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            // The handler is being dropped too.
+            Ok(None) | Err(_) => std::future::pending().await,
+        }
+    }
+
     /// When the lease ends if it is not extended any more. Once it is lost, this is in the past.
     pub fn lease_ends(&self) -> Instant {
         self.0.borrow().lease_ends
     }
 
     /// Says how long the partner has asked to be left alone, at most 366 days. If the handler then returns
-    /// [`TaskError::Unavailable`](crate::TaskError::Unavailable), its message is held for at least this long. The worker also
-    /// starts no other handler in that time, or for 60 s if it is longer.
+    /// [`TaskError::Unavailable`](crate::TaskError::Unavailable), its message is held for at least this long. So is its key, for
+    /// all workers. If it has no key, this worker starts no other handler in that time, or for 60 s if it is longer.
     pub fn retry_after(&self, delay: Duration) {
         self.0.send_modify(|state| state.delay = delay.min(DELAY_MAX));
     }
@@ -148,6 +209,9 @@ impl TaskContext {
     pub(super) fn new(delivery: &Delivery) -> Self {
         Self(watch::Sender::new(State {
             must_stop: false,
+            is_counted: delivery.is_counted,
+            unfinished: 0,
+            is_over: false,
             lease_ends: delivery.lease_ends(),
             delay: Duration::ZERO,
             no_effect: None,
@@ -162,6 +226,23 @@ impl TaskContext {
 
     pub(super) fn request_stop(&self) {
         self.0.send_modify(|state| state.must_stop = true);
+    }
+
+    /// Whether a future of [`TaskContext::run_to_end`] still runs.
+    pub(super) fn has_work(&self) -> bool {
+        self.0.borrow().unfinished > 0
+    }
+
+    /// Waits until none does. Returns false if the runtime has shut down first: what the future has begun may go on.
+    pub(super) async fn work_ended(&self) -> bool {
+        // This cannot fail: `self` has the sender.
+        let _ = self.0.subscribe().wait_for(|state| state.unfinished == 0 || state.is_over).await;
+        !self.has_work()
+    }
+
+    /// Drops those that do.
+    pub(super) fn drop_work(&self) {
+        self.0.send_modify(|state| state.is_over = true);
     }
 
     pub(super) fn set_lease_ends(&self, ends: Instant) {

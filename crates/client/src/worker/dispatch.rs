@@ -12,10 +12,12 @@ use super::Worked;
 use super::batcher::Batcher;
 use super::handler::Start;
 use super::health::{Health, WorkerState};
-use super::job::{self, Ended, Options, Shared, Slots};
+use super::job::{self, Ended, Options, Shared};
+use super::order::Order;
 use super::phase::{Phase, advance, reached};
 use super::prefetch::Prefetch;
 use super::receiver::Receiver;
+use super::slots::Slots;
 use super::thread::Owned;
 use crate::outage::Report;
 use crate::{Client, Delivery, Error};
@@ -27,33 +29,52 @@ const HUNG_AFTER_MIN: Duration = Duration::from_secs(5);
 /// All that a worker's thread needs, except for its client.
 pub(super) struct Dispatch {
     pub(super) request: v1::ReceiveRequest,
+    pub(super) undo_queues: Option<Vec<String>>,
     pub(super) concurrency: usize,
     pub(super) prefetch: usize,
     pub(super) drain: Duration,
     pub(super) options: Options,
     pub(super) report: Report,
+    pub(super) warnings: Report,
     pub(super) health: Arc<Health>,
     pub(super) start: Start,
     pub(super) phase: watch::Sender<Phase>,
 }
 
 impl Dispatch {
-    /// Receives until the worker stops or is refused, and then waits for all jobs.
-    pub(super) async fn run(self, client: Client) -> Result<Worked, Error> {
-        let Self { request, concurrency, prefetch, drain, options, report, health, start, phase } = self;
+    /// Receives until the worker stops or is refused, and then waits for its jobs. Those that linger are returned.
+    pub(super) async fn run(self, client: Client) -> (Result<Worked, Error>, JoinSet<Ended>) {
+        let Self {
+            request,
+            undo_queues,
+            concurrency,
+            prefetch,
+            drain,
+            options,
+            report,
+            warnings,
+            health,
+            start,
+            phase,
+        } = self;
         let _draining = Owned(tokio::spawn(cut_after(drain, phase.clone())));
         let prefetch = Prefetch::new(prefetch, concurrency);
+        let slots = Arc::new(Slots::new(concurrency, client.first_address()));
+        let order = undo_queues.map(|undo_queues| Order::new(&request, &undo_queues));
         let shared = Arc::new(Shared {
             options,
             start,
+            warnings,
             health: Arc::clone(&health),
-            slots: Slots::new(concurrency, client.first_address()),
+            slots: Arc::clone(&slots),
             settlements: Batcher::start(client.clone()),
             extensions: Batcher::start(client.clone()),
             phases: phase.subscribe(),
             receives: watch::Sender::new(true),
+            lingering: watch::Sender::new(0),
         });
-        let mut receiver = Receiver::new(client, request, Arc::clone(&prefetch), report, Arc::clone(&health));
+        let mut receiver =
+            Receiver::new(client, request, order, Arc::clone(&prefetch), slots, report, Arc::clone(&health));
         let (mut jobs, mut worked, mut phases) = (JoinSet::new(), Worked::default(), phase.subscribe());
         let take_on = |jobs: &mut JoinSet<Ended>, deliveries: Vec<Delivery>| {
             for delivery in deliveries {
@@ -83,18 +104,25 @@ impl Dispatch {
         advance(&phase, Phase::Draining);
         health.set_ending(WorkerState::Draining);
         shared.receives.send_replace(false);
-        while let Some(ended) = jobs.join_next().await {
-            worked.count(ended.unwrap_or(Ended::Lost));
+        let mut lingering = shared.lingering.subscribe();
+        while jobs.len() > *lingering.borrow_and_update() {
+            tokio::select! {
+                Some(ended) = jobs.join_next() => worked.count(ended.unwrap_or(Ended::Lost)),
+                _ = lingering.changed() => {}
+            }
         }
-        refused.map_or(Ok(worked), Err)
+        (0..jobs.len()).for_each(|_| worked.count(Ended::Lost));
+        health.set_ending(WorkerState::Stopped);
+        (refused.map_or(Ok(worked), Err), jobs)
     }
 }
 
 /// Waits until no slot can be expected to become free again.
 async fn hung(health: &Health, timeout: Option<Duration>) -> Error {
-    let limit = timeout.unwrap_or_default().saturating_mul(HUNG_AFTER_TIMEOUTS).max(HUNG_AFTER_MIN);
+    let Some(timeout) = timeout else { return std::future::pending().await };
+    let limit = timeout.saturating_mul(HUNG_AFTER_TIMEOUTS).max(HUNG_AFTER_MIN);
     health.until_hung(limit).await;
-    let got = format!("only handlers that still block their threads {limit:?} later");
+    let got = format!("only handlers that still run {limit:?} later");
     Error::Config { expected: "handlers that end at their timeout", got }
 }
 

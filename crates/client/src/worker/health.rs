@@ -44,10 +44,10 @@ impl std::fmt::Debug for Listener {
     }
 }
 
-/// Why a slot is taken although its message is settled.
+/// Why a slot is taken by a handler that should not run.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Blockage {
-    /// Its handler is past its timeout, and blocks its thread.
+    /// Its handler is past its timeout, and cannot be stopped.
     Overdue,
     /// The runtime has not begun its handler.
     NotBegun,

@@ -2,10 +2,10 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ticketrail_proto::v1;
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::sync::{SemaphorePermit, watch};
 
 use super::batcher::Batcher;
 use super::failure::UNTIL_AN_OPERATOR;
@@ -14,11 +14,14 @@ use super::health::{Blockage, Health};
 use super::lease::{Lease, Lost};
 use super::phase::{Phase, reached};
 use super::prefetch::Place;
-use super::{OUTPUT, Output, PAUSE, PAUSE_MAX, Task, TaskContext, TaskError, failure};
+use super::slots::Slots;
+use super::thread::ended_early;
+use super::{OUTPUT, Output, Task, TaskContext, TaskError, failure};
 use crate::error::{Error, Reason};
+use crate::outage::Report;
 use crate::receive::Delivery;
 use crate::settle::settle_one;
-use crate::{Commit, Settled, Settlement, retry, test_clock};
+use crate::{Commit, Settled, Settlement};
 
 /// How a delivery ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,49 +66,20 @@ enum Interruption {
     Lost,
 }
 
-/// The places of a worker's handlers.
-pub(super) struct Slots {
-    free: Semaphore,
-    /// No handler starts before this time: a partner has asked for a pause.
-    resume_at: watch::Sender<Instant>,
-    /// That of the worker's node. If a test advances its clock, no slot rests.
-    address: String,
-}
-
-impl Slots {
-    pub(super) fn new(count: usize, address: String) -> Self {
-        Self { free: Semaphore::new(count), resume_at: watch::Sender::new(retry::now()), address }
-    }
-
-    async fn acquire(&self) -> Option<SemaphorePermit<'_>> {
-        let place = self.free.acquire().await.ok();
-        loop {
-            let resume_at = *self.resume_at.borrow();
-            if resume_at <= retry::now() {
-                return place;
-            }
-            if test_clock::rest(&self.address, resume_at.saturating_duration_since(retry::now())).await {
-                self.resume_at.send_replace(retry::now());
-            }
-        }
-    }
-
-    fn pause(&self, pause: Duration) {
-        self.resume_at.send_modify(|at| *at = (retry::now() + pause).max(*at));
-    }
-}
-
 /// What the jobs of a worker share.
 pub(super) struct Shared {
     pub(super) options: Options,
     pub(super) start: Start,
+    pub(super) warnings: Report,
     pub(super) health: Arc<Health>,
-    pub(super) slots: Slots,
+    pub(super) slots: Arc<Slots>,
     pub(super) settlements: Batcher<v1::Settlement>,
     pub(super) extensions: Batcher<v1::Extension>,
     pub(super) phases: watch::Receiver<Phase>,
     /// Whether the worker may still send a receive.
     pub(super) receives: watch::Sender<bool>,
+    /// How many jobs only keep the counted lease of work that cannot be stopped. A worker ends without them.
+    pub(super) lingering: watch::Sender<usize>,
 }
 
 /// Waits for a slot, runs the handler, and settles the message.
@@ -128,6 +102,12 @@ struct Job<'a> {
     rest: Duration,
 }
 
+impl Drop for Job<'_> {
+    fn drop(&mut self) {
+        self.context.drop_work();
+    }
+}
+
 impl<'a> Job<'a> {
     async fn run(mut self, mut place: Place) -> Ended {
         let _slot = match self.slot().await {
@@ -142,15 +122,31 @@ impl<'a> Job<'a> {
         let task =
             Task { message: message.clone(), receive_count: *receive_count, failures: *failures, saga: saga.clone() };
         let mut handler = (self.shared.start)(task, self.context.clone());
-        let attended = self.attend(&mut handler).await;
-        if handler.has_ended() {
-            place.settles();
+        let mut attended = self.attend(&mut handler).await;
+        let may_run = !matches!(attended, Err(Interruption::NotBegun | Interruption::Lost));
+        let mut is_overdue = matches!(attended, Err(Interruption::Overdue(_)));
+        if self.delivery.is_counted && may_run && (!handler.has_ended() || self.context.has_work())
+            // Few jobs need this large future.
+            && let Err(lost) = Box::pin(self.linger(&mut handler)).await
+        {
+            warn(&self.delivery, &lost);
+            (attended, is_overdue) = (Err(Interruption::Lost), true);
         }
         let shared = self.shared;
-        let _blocked = match &attended {
-            Err(Interruption::NotBegun) => Some(shared.health.block(Blockage::NotBegun)),
-            Err(Interruption::Overdue(_)) if !handler.has_ended() => Some(shared.health.block(Blockage::Overdue)),
-            Ok(_) | Err(Interruption::Overdue(_) | Interruption::Cut | Interruption::Lost) => None,
+        let error = match &attended {
+            Ok(Err(error)) | Err(Interruption::Overdue(error)) => Some(error),
+            Ok(Ok(_)) | Err(Interruption::Cut | Interruption::NotBegun | Interruption::Lost) => None,
+        };
+        self.rest = shared.slots.after(&self.delivery, error, self.context.delay());
+        // A commit may wait for room. The ack of a step brings the next step, which should come before new sagas.
+        let receive_waits = self.delivery.saga.is_some() || matches!(attended, Ok(Ok(Output { commit: Some(_), .. })));
+        if handler.has_ended() && self.rest.is_zero() && (place.may_prefetch() || !receive_waits) {
+            place.settles();
+        }
+        let _blocked = if matches!(attended, Err(Interruption::NotBegun)) {
+            Some(shared.health.block(Blockage::NotBegun))
+        } else {
+            (is_overdue && !handler.has_ended()).then(|| shared.health.block(Blockage::Overdue))
         };
         let ended = match attended {
             Ok(Ok(output)) => self.ack(output).await,
@@ -161,14 +157,14 @@ impl<'a> Job<'a> {
         // A handler that blocks keeps its slot until it returns.
         if !handler.has_ended() || !self.rest.is_zero() {
             tokio::select! {
-                _ = async { tokio::join!(handler.ended(), test_clock::rest(&shared.slots.address, self.rest)) } => {}
+                _ = async { tokio::join!(handler.ended(), shared.slots.rest(self.rest)) } => {}
                 () = reached(&mut self.phases, Phase::Draining) => {}
             }
         }
         ended
     }
 
-    /// Keeps the lease until a slot is free. `None`: the worker stops, or is stalled.
+    /// Keeps the lease until a slot is free. `None`: the worker stops, pauses, or is stalled.
     async fn slot(&mut self) -> Result<Option<SemaphorePermit<'a>>, Lost> {
         let Self { shared, lease, phases, .. } = self;
         let waiting = async {
@@ -193,7 +189,7 @@ impl<'a> Job<'a> {
         let Self { shared, delivery, lease, context, phases, .. } = self;
         let Options { stop_when_lost, timeout, grace, .. } = shared.options;
         // The limits of a queue count leases, so no handler may go on without one.
-        let stop_when_lost = stop_when_lost || delivery.limited;
+        let stop_when_lost = stop_when_lost || delivery.limited || delivery.is_counted;
         let mut lost = pin!(async {
             warn(delivery, &lease.keep().await);
             if !stop_when_lost {
@@ -223,6 +219,35 @@ impl<'a> Job<'a> {
         }
     }
 
+    /// Keeps a counted lease until the work has really ended. To settle would let more work run than the limit allows.
+    async fn linger(&mut self, handler: &mut Running) -> Result<(), Lost> {
+        let Self { shared, delivery, lease, context, .. } = self;
+        // A handler that blocks has had that time already.
+        let patience = if handler.has_ended() { DROPPING } else { Duration::ZERO };
+        let ending = async {
+            handler.ended().await;
+            if context.work_ended().await { Ok(()) } else { Err(Lost(ended_early())) }
+        };
+        let mut keeping = pin!(async {
+            tokio::select! {
+                biased;
+                kept = ending => kept,
+                lost = lease.keep() => Err(lost),
+            }
+        });
+        if let Ok(kept) = tokio::time::timeout(patience, &mut keeping).await {
+            return kept;
+        }
+        let (id, text) = (&delivery.message.id, "its work still runs, so it keeps its lease, which a limit counts");
+        tracing::warn!(queue = delivery.message.queue, message_id = id, "a handler was told to stop, but {text}");
+        shared.warnings.say(&format!("{id}: {text}"));
+        let _blocked = shared.health.block(Blockage::Overdue);
+        shared.lingering.send_modify(|jobs| *jobs += 1);
+        let kept = keeping.await;
+        shared.lingering.send_modify(|jobs| *jobs -= 1);
+        kept
+    }
+
     /// Sends a settlement, and keeps the lease until it is answered.
     async fn settle(&mut self, settlement: Settlement) -> Result<Settled, Error> {
         let settlement = settlement.reporting(self.context.report());
@@ -246,14 +271,14 @@ impl<'a> Job<'a> {
             let mut receives = self.shared.receives.subscribe();
             self.lease.during(async { drop(receives.wait_for(|receives| !receives).await) }).await;
         }
-        settled(Ended::Released, self.settle(Settlement::release(&self.delivery)).await)
+        settled(Ended::Released, self.settle(Settlement::release(&self.delivery)).await, self)
     }
 
     async fn retry(&mut self, code: impl Into<String>, text: String, delay: Option<Duration>) -> Ended {
         let (code, text) = (cut(code.into(), CODE), cut(text, TEXT));
         failure::log(&self.delivery, &code, &text);
         let retry = Settlement::retry(&self.delivery, code, text, delay);
-        settled(Ended::Retried, self.settle(retry).await)
+        settled(Ended::Retried, self.settle(retry).await, self)
     }
 
     async fn reject(&mut self, code: impl Into<String>, text: String, no_effect: bool) -> Ended {
@@ -265,10 +290,10 @@ impl<'a> Job<'a> {
             match self.settle_alone(Settlement::no_effect(&self.delivery, &code, &text)).await {
                 // Until the cluster's upgrade is finalized, it is a plain rejection.
                 Err(error) if error.reason() == Some(&Reason::Upgrading) => {}
-                rejected => return settled(Ended::Rejected, rejected),
+                rejected => return settled(Ended::Rejected, rejected, self),
             }
         }
-        settled(Ended::Rejected, self.settle(Settlement::reject(&self.delivery, code, text)).await)
+        settled(Ended::Rejected, self.settle(Settlement::reject(&self.delivery, code, text)).await, self)
     }
 
     /// Settles the message with the error of its handler.
@@ -280,10 +305,7 @@ impl<'a> Job<'a> {
             }
             TaskError::Retry { code, text, delay } => self.retry(code, text, delay).await,
             TaskError::Permanent { code, text } => self.reject(code, text, no_effect).await,
-            TaskError::Unavailable { dependency, text, pause } => {
-                // A breaker slows its workers down by itself. The message that comes next may be its probe.
-                let usual = if self.delivery.has_dependency() { Duration::ZERO } else { PAUSE };
-                let pause = pause.unwrap_or(usual).min(PAUSE_MAX);
+            TaskError::Unavailable { dependency, text, pause: _ } => {
                 tracing::warn!(
                     id = self.delivery.message.id,
                     message_id = self.delivery.message.id,
@@ -291,12 +313,11 @@ impl<'a> Job<'a> {
                     trace_id = failure::trace_id(&self.delivery),
                     dependency,
                     text,
-                    ?pause,
+                    pause = ?self.rest,
                     "held: something is unavailable"
                 );
-                self.rest = pause;
                 let unavailable = Settlement::unavailable(&self.delivery, dependency, cut(text, TEXT));
-                settled(Ended::Released, self.hold(unavailable).await)
+                settled(Ended::Released, self.hold(unavailable).await, self)
             }
         }
     }
@@ -306,7 +327,6 @@ impl<'a> Job<'a> {
     async fn hold(&mut self, unavailable: Settlement) -> Result<Settled, Error> {
         let delay = self.context.delay();
         if !delay.is_zero() {
-            self.shared.slots.pause(delay.min(PAUSE_MAX));
             match self.settle_alone(unavailable.clone().held_for(delay)).await {
                 Err(error) if error.reason() != Some(&Reason::LeaseLost) => {}
                 held => return held,
@@ -324,7 +344,12 @@ impl<'a> Job<'a> {
         }
         let ack = Settlement::ack_with(&self.delivery, bytes);
         match commit {
-            None => settled(Ended::Acked, self.settle(ack).await),
+            None => match self.settle(ack).await {
+                Err(Error::Refused(refusal)) if refusal.is_too_large_for_proxy() => {
+                    self.fail_after_work("OUTPUT", refusal.text).await
+                }
+                acked => settled(Ended::Acked, acked, self),
+            },
             Some(Ok(parts)) => {
                 let commit = Commit::of_parts(self.delivery.client().clone(), parts).settle(ack);
                 // Most jobs do without this large future.
@@ -359,7 +384,7 @@ impl<'a> Job<'a> {
                 Err(Error::Refused(refusal)) if refusal.reason != Reason::LeaseLost => {
                     return self.retry(refusal.reason.as_str(), refusal.text, None).await;
                 }
-                Err(error) => return settled(Ended::Lost, Err(error)),
+                Err(error) => return settled(Ended::Lost, Err(error), self),
             }
         }
     }
@@ -388,7 +413,7 @@ fn warn(delivery: &Delivery, Lost(error): &Lost) {
     tracing::warn!(id = delivery.message.id, %error, "the lease is lost: another worker may have the message");
 }
 
-fn settled(ended: Ended, settled: Result<Settled, Error>) -> Ended {
+fn settled(ended: Ended, settled: Result<Settled, Error>, job: &Job<'_>) -> Ended {
     match settled {
         // Its attempts were used up, or its time was over.
         Ok(Settled::DeadLettered(_) | Settled::Dropped(_) | Settled::Expired(_)) if ended == Ended::Retried => {
@@ -396,7 +421,9 @@ fn settled(ended: Ended, settled: Result<Settled, Error>) -> Ended {
         }
         Ok(_) => ended,
         Err(error) => {
-            tracing::warn!(%error, ?ended, "not settled");
+            let id = &job.delivery.message.id;
+            tracing::warn!(message_id = id, %error, ?ended, "not settled");
+            job.shared.warnings.say(&format!("{id}: not settled: {error}"));
             Ended::Lost
         }
     }

@@ -88,6 +88,12 @@ pub(super) struct Place {
 }
 
 impl Place {
+    /// Whether messages may wait in the worker for a slot.
+    pub(super) fn may_prefetch(&self) -> bool {
+        let counts = self.prefetch.lock();
+        counts.most > counts.at_work
+    }
+
     /// Makes room before the settlement is answered, unless the queue has limits: the next receive could overtake the
     /// settlement, and the worker would have more leases than handlers.
     pub(super) fn settles(&mut self) {

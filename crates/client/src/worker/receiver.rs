@@ -11,8 +11,10 @@ use tokio::sync::watch;
 use tonic::Request;
 
 use super::health::Health;
+use super::order::Order;
 use super::phase::{Phase, reached};
 use super::prefetch::Prefetch;
+use super::slots::Slots;
 use crate::outage::{Outage, Report};
 use crate::queue::WAIT_DEFAULT;
 use crate::receive::{self, Delivery};
@@ -34,7 +36,10 @@ const FOR_EVER: Duration = Duration::from_secs(24 * 3_600);
 pub(super) struct Receiver {
     client: Client,
     request: v1::ReceiveRequest,
+    /// `None`: the queues keep the order that the user gave.
+    order: Option<Order>,
     prefetch: Arc<Prefetch>,
+    slots: Arc<Slots>,
     /// The number of the unanswered request.
     ticket: Option<Ticket>,
     /// Whether that request may have leased messages.
@@ -50,7 +55,9 @@ impl Receiver {
     pub(super) fn new(
         client: Client,
         request: v1::ReceiveRequest,
+        order: Option<Order>,
         prefetch: Arc<Prefetch>,
+        slots: Arc<Slots>,
         report: Report,
         health: Arc<Health>,
     ) -> Self {
@@ -58,7 +65,9 @@ impl Receiver {
         Self {
             client,
             request,
+            order,
             prefetch,
+            slots,
             ticket: None,
             in_doubt: false,
             lease,
@@ -102,7 +111,11 @@ impl Receiver {
             // A repeat must be the same request.
             if !self.in_doubt {
                 let wanted = self.prefetch.wanted().await.min(BATCH);
+                self.slots.resumed().await;
                 self.health.until_stalled(false).await;
+                if let Some(order) = &mut self.order {
+                    order.arrange(&mut self.request);
+                }
                 self.request.max_messages = u32::try_from(wanted).unwrap_or(1);
             }
             // An answer that never comes must be missed while its leases still last. A repeat gets more time: the server may
@@ -142,6 +155,9 @@ impl Receiver {
             self.in_doubt = was_in_doubt || matches!(ended, Ended::Unknown(_));
         })?;
         (self.ticket, self.in_doubt, self.outage) = (None, false, Outage::default());
+        if let Some(order) = &mut self.order {
+            response.deliveries.iter().for_each(|delivery| order.note(delivery));
+        }
         let leases = response.deliveries.iter().filter_map(|delivery| wire::duration(delivery.lease_remaining?));
         self.lease = leases.min().or(self.lease);
         Ok(response.deliveries.into_iter().map(|delivery| Delivery::from_wire(&self.client, delivery, from)).collect())
@@ -160,6 +176,10 @@ impl Receiver {
         // A quota may be raised, or other clients may leave room in it.
         if matches!(&ended, Ended::Refused(refusal) if refusal.reason == Reason::Quota && refusal.retry_after.is_none())
         {
+            return Ok(WAIT_MIN);
+        }
+        // A receive is small, so the proxy is at fault, and a worker outlasts that.
+        if matches!(&ended, Ended::Refused(refusal) if refusal.is_too_large_for_proxy()) {
             return Ok(WAIT_MIN);
         }
         let policy = RetryPolicy { timeout: FOR_EVER, wait_for_room: true, ..self.client.reading().policy().clone() };

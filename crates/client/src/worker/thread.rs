@@ -5,21 +5,25 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
-use tokio::task::{JoinError, JoinHandle};
+use tokio::task::{JoinError, JoinHandle, JoinSet};
 
 use crate::{Client, Error};
 
-/// Runs `work` on a new thread, with connections and sessions of its own. Dropping the future ends the thread.
+/// Runs `work` on a new thread, with connections and sessions of its own. Dropping the future ends the thread. The tasks that
+/// `work` returns beside its result go on in the background.
 ///
 /// A channel that the user brought cannot be opened a second time, and may work only in the user's runtime. So with such a
 /// client, `work` runs there.
-pub(super) async fn apart<T, F>(client: Client, work: impl FnOnce(Client) -> F + Send + 'static) -> Result<T, Error>
+pub(super) async fn apart<T, R, F>(client: Client, work: impl FnOnce(Client) -> F + Send + 'static) -> Result<T, Error>
 where
     T: Send + 'static,
-    F: Future<Output = Result<T, Error>> + Send + 'static,
+    R: Send + 'static,
+    F: Future<Output = (Result<T, Error>, JoinSet<R>)> + Send + 'static,
 {
     if client.reading().routes().is_users_channel() {
-        return Owned(tokio::spawn(work(client))).await.map_err(|_| ended_early())?;
+        let (worked, mut rest) = Owned(tokio::spawn(work(client))).await.map_err(|_| ended_early())?;
+        rest.detach_all();
+        return worked;
     }
     let (mut reply, replied) = oneshot::channel();
     let thread = std::thread::Builder::new().name("rail-worker".to_owned()).spawn(move || {
@@ -27,12 +31,15 @@ where
             Ok(runtime) => runtime,
             Err(error) => return drop(reply.send(Err(no_thread(&error)))),
         };
+        let mut rest = JoinSet::new();
         let working = async {
             let client = client.with_own_connections()?;
             // The runtime polls a task in turn with the others, but its main future only now and then.
             let worked = Owned(tokio::spawn(work(client.clone()))).await;
             client.close().await;
-            worked.map_err(|_| ended_early())?
+            let (worked, tasks) = worked.map_err(|_| ended_early())?;
+            rest = tasks;
+            worked
         };
         let worked = runtime.block_on(async {
             tokio::select! {
@@ -40,11 +47,12 @@ where
                 () = reply.closed() => None,
             }
         });
-        // A name lookup may still be going on.
-        runtime.shutdown_background();
         if let Some(worked) = worked {
             let _ = reply.send(worked);
         }
+        runtime.block_on(async { while rest.join_next().await.is_some() {} });
+        // A name lookup may still be going on.
+        runtime.shutdown_background();
     });
     thread.map_err(|error| no_thread(&error))?;
     replied.await.map_err(|_| ended_early())?

@@ -41,9 +41,15 @@ async fn an_item_that_leaves_while_it_gathers_is_never_sent_and_a_large_one_goes
 }
 
 #[tokio::test]
-async fn no_call_has_more_than_a_hundred() {
+async fn no_call_has_more_than_a_hundred_or_256_kib() {
+    assert_eq!(merged(230, 1).await, [30, 100, 100]);
+    assert_eq!(merged(20, 30_000).await, [4, 8, 8]);
+}
+
+/// The messages in each call, for `count` of so many `bytes`.
+async fn merged(count: usize, bytes: usize) -> Vec<usize> {
     let (scripted, queue) = busy([]).await;
-    let mut sends: Vec<_> = (0..230).map(|_| queue.send("x").into_future()).collect();
+    let mut sends: Vec<_> = (0..count).map(|_| queue.send(vec![0; bytes]).into_future()).collect();
     // All of them gather before any timer can fire.
     for send in &mut sends {
         assert!(send.as_mut().poll(&mut Context::from_waker(std::task::Waker::noop())).is_pending());
@@ -53,7 +59,7 @@ async fn no_call_has_more_than_a_hundred() {
     }
     let mut sizes: Vec<_> = calls(&scripted).into_iter().map(|(size, _)| size).collect();
     sizes.sort_unstable();
-    assert_eq!(sizes, [30, 100, 100]);
+    sizes
 }
 
 #[tokio::test]
@@ -63,7 +69,7 @@ async fn after_doubt_a_full_queue_changes_no_id_and_a_refusal_is_unknown() {
     assert!(send_two(&queue).await.iter().all(Result::is_ok));
     assert_eq!(calls(&scripted), [(2, 5); 3]);
 
-    let (scripted, queue) = busy([lost(), Act::Refuse(Code::InvalidArgument, "INVALID")]).await;
+    let (scripted, queue) = busy([lost(), Act::Refuse(Code::PermissionDenied, "PERMISSION_DENIED")]).await;
     assert_eq!(
         send_two(&queue).await.map(|sent| sent.map_err(|error| error.effect()).err()),
         [Some(Effect::Unknown); 2]
@@ -73,7 +79,11 @@ async fn after_doubt_a_full_queue_changes_no_id_and_a_refusal_is_unknown() {
 
 #[tokio::test]
 async fn after_a_refusal_each_item_goes_alone() {
-    let (scripted, queue) = busy([Act::Refuse(Code::InvalidArgument, "INVALID")]).await;
-    assert!(send_two(&queue).await.iter().all(Result::is_ok));
-    assert_eq!(calls(&scripted).into_iter().map(|(size, _)| size).collect::<Vec<_>>(), [2, 1, 1]);
+    let invalid = || Act::Refuse(Code::InvalidArgument, "INVALID");
+    let after_doubt = vec![Act::Refuse(Code::Unavailable, ""), invalid()];
+    for (acts, sizes) in [(vec![invalid()], vec![2, 1, 1]), (after_doubt, vec![2, 2, 1, 1])] {
+        let (scripted, queue) = busy(acts).await;
+        assert!(send_two(&queue).await.iter().all(Result::is_ok));
+        assert_eq!(calls(&scripted).into_iter().map(|(size, _)| size).collect::<Vec<_>>(), sizes);
+    }
 }

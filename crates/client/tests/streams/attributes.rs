@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ticketrail_client::saga::{PostgresInbox, Transaction};
 use ticketrail_client::{Client, Task, TaskError, outbox};
-use ticketrail_poll::until;
+use ticketrail_poll::{until, until_async};
 use ticketrail_postgres::Database;
 use tokio_postgres::IsolationLevel;
 
@@ -112,6 +112,7 @@ async fn a_path_to_another_inbox_is_taken_back_or_refused() {
     for (inbox, sql, verdict, markers) in [
         (&default, "SET search_path = tenant", "ack", 1),
         (&default, "SET search_path = tenant; SET search_path = app", "ack", 1),
+        (&default, "SET search_path = tenant; SET LOCAL search_path = app", "ack", 1),
         (&default, "SET LOCAL search_path = without_inbox", "ack", 1),
         (&default, "SET LOCAL search_path = without_inbox, app", "ack", 1),
         (&session, "RESET ALL", "retry 55000", 0),
@@ -124,6 +125,50 @@ async fn a_path_to_another_inbox_is_taken_back_or_refused() {
         let strays = "TABLE public.ticketrail_inbox UNION TABLE tenant.ticketrail_inbox";
         assert_eq!((own, db.execute(strays, &[]).await.expect("read")), (markers, 0), "{sql}");
     }
+}
+
+#[test]
+fn a_path_is_taken_back_also_with_settings_from_the_environment() {
+    let mut again = std::process::Command::new(std::env::current_exe().expect("this program"));
+    again.args(["--exact", "attributes::a_path_to_another_inbox_is_taken_back_or_refused"]).env("PGTZ", "UTC");
+    let said = String::from_utf8(again.output().expect("a run").stdout).expect("text");
+    assert!(said.contains("ok. 1 passed"), "{said}");
+}
+
+#[tokio::test]
+async fn a_timeout_cancels_the_statement_of_its_handler() {
+    let (mut database, _) = installed().await;
+    let (port, certificate) = database.with_tls().await;
+    let url = format!("postgres://postgres@localhost:{port}?sslmode=verify-full&sslrootcert={}", certificate.display());
+    let db = database.connect().await;
+    let sleepers = "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+    for config in [database.config(), url] {
+        let server = Server::start(Duration::from_secs(30)).await;
+        server.fill(["1".to_owned()]);
+        let handler =
+            |_: u8, _: Task, db: Transaction| async move { Ok(db.batch_execute("SELECT pg_sleep(600)").await?) };
+        let sleeps = until_async("its statement", async || db.execute(sleepers, &[]).await.expect("read") > 0);
+        let worker = server.client().queue("orders").worker().timeout(Duration::from_secs(2));
+        worker
+            .run_in_transaction(PostgresInbox::connect(&config).expect("an inbox"), handler, sleeps)
+            .await
+            .expect("worked");
+        until_async("its end", async || db.execute(sleepers, &[]).await.expect("read") == 0).await;
+    }
+}
+
+#[tokio::test]
+async fn no_message_is_leased_to_wait_for_a_connection() {
+    let (database, _db) = installed().await;
+    let server = Server::start(Duration::from_secs(30)).await;
+    server.lock().limited = true;
+    server.fill((0..20).map(|n| n.to_string()));
+    let inbox = PostgresInbox::connect(&database.config()).expect("an inbox");
+    let handler = |_: u8, _: Task, _: Transaction| async { Ok(()) };
+    let all_done = until("all verdicts", || server.verdicts().len() >= 20);
+    let worker = server.client().queue("orders").worker().concurrency(20);
+    worker.run_in_transaction(inbox, handler, all_done).await.expect("worked");
+    assert_eq!(server.most_leased(), 8);
 }
 
 #[tokio::test]

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ticketrail_client::transport::Endpoint;
-use ticketrail_client::{Client, Error, Task, TaskError, Worked, Worker};
+use ticketrail_client::{Client, Error, Task, TaskContext, TaskError, Worked, Worker};
 use ticketrail_poll::{pass, until};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
@@ -131,6 +131,80 @@ async fn a_handler_that_blocks_past_its_timeout_fails_and_keeps_its_slot() {
     until("an ack", || acked(&server) == 1).await;
     let worked = working.end().await;
     assert_eq!((worked.retried, worked.released, worked.acked), (1, 1, 1));
+}
+
+#[tokio::test]
+async fn a_counted_lease_is_kept_while_its_handler_blocks() {
+    let server = Server::start(SHORT_LEASE).await;
+    server.lock().limited = true;
+    server.lock().own_limits_only = true;
+    server.fill(["x".to_owned()]);
+    let (blockers, working) = Blockers::start(&server, 2, |worker| worker.timeout(Duration::from_millis(500)));
+    until("extensions after the timeout", || server.extensions() >= 3).await;
+    assert_eq!((server.verdicts().len(), blockers.begun()), (0, 1));
+    blockers.end();
+    until("an ack", || acked(&server) == 1).await;
+    working.end().await;
+    assert_eq!(server.verdicts(), ["retry TIMEOUT", "ack"]);
+}
+
+#[tokio::test]
+async fn a_counted_lease_outlives_its_worker_until_the_work_has_ended() {
+    let server = Server::start(SHORT_LEASE).await;
+    server.lock().limited = true;
+    server.fill(["x".to_owned()]);
+    let [began, go] = [(); 2].map(|()| Arc::new(Semaphore::new(0)));
+    let (begins, may_end) = (Arc::clone(&began), Arc::clone(&go));
+    let handler = move |task: Task, context: TaskContext| {
+        begins.add_permits(1);
+        let work = Arc::clone(&may_end).acquire_owned();
+        async move {
+            context.run_to_end(work).await.expect("open").forget();
+            done(task).await
+        }
+    };
+    let worker = server.client().queue("orders").worker().drain(Duration::ZERO);
+    let worked = worker.run_with_context(handler, async { drop(began.acquire().await) }, std::future::pending()).await;
+    assert_eq!(worked.expect("worked"), Worked { lost: 1, ..Worked::default() });
+    let before = server.extensions();
+    until("another extension", || server.extensions() > before).await;
+    assert!(server.verdicts().is_empty());
+    go.add_permits(1);
+    until("its release", || server.verdicts() == ["release"]).await;
+}
+
+#[tokio::test]
+async fn no_message_is_leased_for_a_slot_that_rests_or_a_worker_that_pauses() {
+    for (pause, delay) in [(Some(LEASE), Duration::ZERO), (None, LEASE)] {
+        let server = Server::start(LEASE).await;
+        server.fill(["x".to_owned()]);
+        let handler = move |_: Task, context: TaskContext| async move {
+            context.retry_after(delay);
+            Err::<(), _>(TaskError::Unavailable { dependency: String::new(), text: "down".to_owned(), pause })
+        };
+        let stop = async {
+            until("a verdict", || !server.verdicts().is_empty()).await;
+            ticketrail_poll::pass_async(Duration::from_millis(100)).await;
+        };
+        let worker = server.client().queue("orders").worker().concurrency(1).prefetch(1);
+        worker.run_with_context(handler, stop, std::future::pending()).await.expect("worked");
+        assert_eq!(receive_counts(&server), [1], "{pause:?}");
+    }
+}
+
+#[tokio::test]
+async fn acks_that_wait_for_room_hold_up_no_other() {
+    let server = Server::start(LEASE).await;
+    server.lock().is_disk_low = true;
+    server.fill((0..20).map(|n| "x".repeat(n % 2)));
+    let stop = async {
+        until("the acks without an output", || acked(&server) == 10).await;
+        server.lock().is_disk_low = false;
+        until("the others", || acked(&server) == 20).await;
+    };
+    let worker = server.client().queue("orders").worker().concurrency(20);
+    let worked = worker.run(|task: Task| async { Ok(task.message.body) }, stop).await;
+    assert_eq!(worked.expect("worked"), Worked { acked: 20, ..Worked::default() });
 }
 
 #[tokio::test]

@@ -110,6 +110,8 @@ pub(crate) struct Inner {
     pub(crate) commits: Vec<v1::CommitRequest>,
     /// The error of the next commits.
     pub(crate) refuse_commits: Option<Status>,
+    /// Whether it refuses acks with an output.
+    pub(crate) is_disk_low: bool,
     /// Whether the queue has limits.
     pub(crate) limited: bool,
     /// Whether it names no dependency beside them.
@@ -660,6 +662,12 @@ impl QueueService for Server {
             Some(Verdict::Retry(retry)) => retry.text.len() > 512,
             other => matches!(other, Some(Verdict::Reject(reject)) if reject.code == "BAD"),
         };
+        let has_output =
+            |part: &v1::Settlement| matches!(&part.verdict, Some(Verdict::Ack(ack)) if !ack.output.is_empty());
+        if self.lock().is_disk_low && request.settlements.iter().any(has_output) {
+            let details = ErrorDetails::with_error_info("DISK_LOW", "ticketrail", HashMap::new());
+            return Err(Status::with_error_details(Code::ResourceExhausted, "no room for outputs", details));
+        }
         if request.settlements.iter().any(is_bad) {
             let details = ErrorDetails::with_error_info("INVALID", "ticketrail", HashMap::new());
             return Err(Status::with_error_details(Code::InvalidArgument, "a bad code or text", details));

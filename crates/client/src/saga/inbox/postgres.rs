@@ -15,10 +15,10 @@ use bytes::Bytes;
 use ticketrail_conninfo::Conninfo;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::{ToSql, Type};
-use tokio_postgres::{Client, IsolationLevel, Row};
+use tokio_postgres::{Client, IsolationLevel, Row, SimpleQueryMessage};
 
 use self::outage::is_outage;
-use self::pool::{Connect, Pool, Pooled};
+use self::pool::{CancelOnDrop, Connect, Pool, Pooled};
 use super::record::LONGEST_KEPT;
 use super::{Inbox, InboxError, Record, State};
 use crate::hook::Operation;
@@ -241,8 +241,9 @@ impl PostgresInbox {
         // A record that PostgreSQL forgets in a crash would have a step carried out twice, or not undone.
         let begin = format!(
             "BEGIN {level}; SET LOCAL idle_in_transaction_session_timeout = {idle}; \
-             SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'; {}",
-            if self.settings.is_empty() { OF_SESSION } else { &self.settings }
+             SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'; \
+             {OF_SESSION}; {}",
+            self.settings
         );
         db.run(&begin).await?;
         Ok(db)
@@ -306,10 +307,23 @@ impl Transaction {
         store(error)
     }
 
+    /// Prepares the transaction for a handler.
+    async fn open_guard(&self) -> Result<CancelOnDrop, InboxError> {
+        let open = [OPEN_GUARD, SAVE_SETTINGS, pool::NAME].join("; ");
+        let answers = self.within(SILENCE, self.simple_query(&open)).await?.map_err(|error| self.failed(error))?;
+        let name = answers
+            .iter()
+            .rev()
+            .find_map(|answer| if let SimpleQueryMessage::Row(row) = answer { row.get(0) } else { None });
+        Ok(CancelOnDrop::new(&self.pooled, name.unwrap_or_default().to_owned()))
+    }
+
     /// Runs a handler, and makes sure that it leaves the transaction open.
     async fn guarded(&self, handling: impl Future<Output = Result<Output, TaskError>>) -> Result<Output, TaskError> {
-        self.run(&[OPEN_GUARD, SAVE_SETTINGS].join("; ")).await.map_err(contract::inbox_failed)?;
-        let output = match IN_TRANSACTION.scope((), handling).await {
+        let cancel = self.open_guard().await.map_err(contract::inbox_failed)?;
+        let handled = IN_TRANSACTION.scope((), handling).await;
+        cancel.disarm();
+        let output = match handled {
             Err(TaskError::Retry { code, text, .. })
                 if is_outage(&code) || (code == "DATABASE" && self.is_closed()) =>
             {

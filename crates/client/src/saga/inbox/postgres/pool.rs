@@ -7,9 +7,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::AbortHandle;
-use tokio_postgres::Client;
+use tokio_postgres::types::Type;
+use tokio_postgres::{Client, NoTls};
 
+use super::{SILENCE, store};
 use crate::saga::inbox::InboxError;
+
+/// Names the current transaction for [`CANCEL`]. Behind a pooler, its process may serve someone else a moment later.
+pub(super) const NAME: &str = "SELECT pg_backend_pid() || ' ' || extract(epoch FROM now())::numeric";
+const CANCEL: &str = "SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid || ' ' || extract(epoch FROM xact_start)::numeric = $1";
 
 /// A connection, and its task if the inbox has started that.
 pub(super) type Link = (Client, Option<AbortHandle>);
@@ -18,7 +24,9 @@ pub(super) type Link = (Client, Option<AbortHandle>);
 pub(super) type Connect = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<Link, InboxError>> + Send>> + Send + Sync>;
 
 pub(super) struct Pool {
-    connect: Connect,
+    /// The most connections in use.
+    pub(super) size: usize,
+    connect: Arc<Connect>,
     /// Connections that are not in use.
     idle: Arc<Mutex<Vec<Link>>>,
     places: Arc<Semaphore>,
@@ -27,7 +35,7 @@ pub(super) struct Pool {
 impl Pool {
     pub(super) fn new(connections: usize, connect: Connect) -> Self {
         let places = Arc::new(Semaphore::new(connections.clamp(1, Semaphore::MAX_PERMITS)));
-        Self { connect, idle: Arc::default(), places }
+        Self { size: connections, connect: Arc::new(connect), idle: Arc::default(), places }
     }
 
     /// Waits for a place, and returns a connection.
@@ -39,7 +47,13 @@ impl Pool {
             Some(link) => link,
             None => (self.connect)().await?,
         };
-        Ok(Pooled { link, idle: Arc::clone(&self.idle), is_abandoned: AtomicBool::new(false), _place: place })
+        Ok(Pooled {
+            link,
+            connect: Arc::clone(&self.connect),
+            idle: Arc::clone(&self.idle),
+            is_abandoned: AtomicBool::new(false),
+            _place: place,
+        })
     }
 }
 
@@ -52,6 +66,7 @@ impl std::fmt::Debug for Pool {
 /// A connection in use. Dropping it closes it.
 pub(super) struct Pooled {
     link: Link,
+    connect: Arc<Connect>,
     idle: Arc<Mutex<Vec<Link>>>,
     is_abandoned: AtomicBool,
     _place: Option<OwnedSemaphorePermit>,
@@ -71,6 +86,16 @@ impl Pooled {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
+    /// Cancels the running statement of the transaction with this [`NAME`].
+    async fn cancel(&self, name: &str) -> Result<(), InboxError> {
+        // This fails if the connection requires TLS, which only `connect` knows how to set up.
+        if self.client().cancel_token().cancel_query(NoTls).await.is_err() {
+            let (other, _) = (self.connect)().await?;
+            other.execute_typed(CANCEL, &[(&name, Type::TEXT)]).await.map_err(store)?;
+        }
+        Ok(())
+    }
+
     /// Lets others use the connection. Its transaction must have ended.
     pub(super) fn give_back(self) {
         if !self.is_abandoned.load(Ordering::Relaxed) {
@@ -82,5 +107,35 @@ impl Pooled {
 impl std::fmt::Debug for Pooled {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Pooled").finish_non_exhaustive()
+    }
+}
+
+/// Cancels the statement of a handler that is dropped. PostgreSQL would go on with it, and keep the transaction's locks.
+pub(super) struct CancelOnDrop(Option<(Arc<Pooled>, String)>);
+
+impl CancelOnDrop {
+    pub(super) fn new(pooled: &Arc<Pooled>, name: String) -> Self {
+        Self(Some((Arc::clone(pooled), name)))
+    }
+
+    /// The handler has returned.
+    pub(super) fn disarm(mut self) {
+        self.0 = None;
+    }
+}
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        let (Some((pooled, name)), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current()) else {
+            return;
+        };
+        // The cancellation must not hit the next user of the connection.
+        pooled.is_abandoned.store(true, Ordering::Relaxed);
+        runtime.spawn(async move {
+            let cancelled = tokio::time::timeout(SILENCE, pooled.cancel(&name)).await;
+            if !matches!(cancelled, Ok(Ok(()))) {
+                tracing::warn!(?cancelled, "the statement of a handler that was dropped may still run");
+            }
+        });
     }
 }

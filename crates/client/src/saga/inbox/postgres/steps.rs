@@ -13,7 +13,7 @@ use crate::{Output, TaskError, retry};
 impl Participant<PostgresInbox> {
     /// As [`Participant::step`], but the handler's changes in the database and the record of the call are one transaction. So
     /// no call is ever in doubt, as long as the handler changes nothing but this database.
-    pub fn step_in_transaction<T, H, F, O>(self, queue: impl Into<String>, handler: H) -> Self
+    pub fn step_in_transaction<T, H, F, O>(mut self, queue: impl Into<String>, handler: H) -> Self
     where
         T: DeserializeOwned + Send + 'static,
         H: Fn(T, Call, Transaction) -> F + Send + Sync + 'static,
@@ -21,7 +21,9 @@ impl Participant<PostgresInbox> {
         O: Into<Output> + Send + 'static,
     {
         let handler = Arc::new(handler);
-        self.handle(queue.into(), false, move |call, shared| {
+        let queue = queue.into();
+        self.connections.insert((queue.clone(), false), self.shared.inbox.pool.size);
+        self.handle(queue, false, move |call, shared| {
             let (handler, timeout) = (Arc::clone(&handler), shared.timeout);
             let step = move |db: Transaction| -> Handling {
                 let (handler, call) = (Arc::clone(&handler), call.clone());
@@ -34,7 +36,7 @@ impl Participant<PostgresInbox> {
     }
 
     /// As [`Participant::undo`], but the handler's changes in the database and the record of the undo are one transaction.
-    pub fn undo_in_transaction<T, H, F, O>(self, queue: impl Into<String>, handler: H) -> Self
+    pub fn undo_in_transaction<T, H, F, O>(mut self, queue: impl Into<String>, handler: H) -> Self
     where
         T: DeserializeOwned + Send + 'static,
         H: Fn(T, Call, Transaction) -> F + Send + Sync + 'static,
@@ -42,7 +44,9 @@ impl Participant<PostgresInbox> {
         O: Into<Output> + Send + 'static,
     {
         let handler = Arc::new(handler);
-        self.handle(queue.into(), true, move |call, shared| {
+        let queue = queue.into();
+        self.connections.insert((queue.clone(), true), self.shared.inbox.pool.size);
+        self.handle(queue, true, move |call, shared| {
             let (handler, timeout) = (Arc::clone(&handler), shared.timeout);
             Box::pin(async move {
                 // That calls are refused must last, also if the handler fails. So it is a transaction of its own.
