@@ -21,6 +21,7 @@ use tokio::sync::Mutex;
 
 use self::endpoint::{Endpoint, EndpointArgs};
 use self::exec::{Exec, STOPPED, named_exit};
+use self::post::Statuses;
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Card, Format};
@@ -69,8 +70,9 @@ With --url, the message's body is the body of a POST. The rest is in headers, pe
 Rail-Message-Id, Rail-Header-<Name> and so on; and in Content-Type and Idempotency-Key. Answers of the service:
   2xx       done: the message is acked, with the body as its output
   429, 503  unavailable, as with exit code 69, and for as long as Retry-After says; so is a service that accepts no connection
-  4xx       any other: permanent failure, as with exit code 65
+  4xx       any other: permanent failure, as with exit code 65; behind a proxy, add --url-unavailable 404
   others    a failure with the code HTTP_<N>; redirects are not followed
+If a limit on leases counts the message, its request stays open past --time-limit, and keeps its lease until the service answers.
 
 SIGTERM, SIGINT, SIGQUIT or SIGHUP: no new work is started, and running work has the --drain time to finish, or until a \
 second signal; then it is terminated, and its messages are released.";
@@ -120,20 +122,24 @@ pub struct WorkArgs {
 /// What is done with each message.
 enum Handler {
     Exec(Exec),
-    /// With the statuses that say that no attempt had an effect.
-    Post(Box<Endpoint>, Vec<u16>),
+    Post(Box<Endpoint>, Statuses),
 }
 
 impl Handler {
-    async fn handle(&self, task: Task, context: TaskContext) -> Result<Output, TaskError> {
-        let id = task.message.id.clone();
-        let done = match self {
+    async fn work(self: Arc<Self>, task: Task, context: TaskContext) -> Result<Output, TaskError> {
+        match &*self {
             Handler::Exec(exec) => exec.run(task, &context).await,
-            Handler::Post(endpoint, no_effect) => tokio::select! {
-                biased;
-                done = post::post(endpoint, no_effect, task, &context) => done,
-                () = context.stop_requested() => Err(TaskError::retry(STOPPED, "")),
-            },
+            Handler::Post(endpoint, statuses) => post::post(endpoint, statuses, task, &context).await,
+        }
+    }
+
+    async fn handle(self: Arc<Self>, task: Task, context: TaskContext) -> Result<Output, TaskError> {
+        let (id, is_post) = (task.message.id.clone(), matches!(*self, Handler::Post(..)));
+        // Most services go on with a request whose connection is closed, so only its answer shows that it has ended.
+        let done = tokio::select! {
+            biased;
+            done = context.run_to_end(self.work(task, context.clone())) => done,
+            () = context.stop_requested(), if is_post => Err(TaskError::retry(STOPPED, "")),
         };
         match &done {
             Ok(_) => {}
@@ -198,6 +204,11 @@ pub fn run(args: WorkArgs, format: Format) -> LocalBoxFuture<'static, Result<Exi
 async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
     let client = args.connection.client()?;
     let no_effect = no_effect(args.no_effect, args.exec.is_some())?;
+    let unavailable = args.endpoint.url_unavailable.clone();
+    if let Some(status) = unavailable.iter().find(|status| no_effect.contains(status)) {
+        let text = format!("expected {status} in either --no-effect or --url-unavailable, but it is in both");
+        return Err(Failure::plain(Exit::Usage, text));
+    }
     let handler = Arc::new(match args.exec {
         Some(command) => Handler::Exec(Exec {
             command,
@@ -207,7 +218,7 @@ async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
             format,
             children: Children::new()?,
         }),
-        None => Handler::Post(Box::new(Endpoint::new(&args.endpoint)?), no_effect),
+        None => Handler::Post(Box::new(Endpoint::new(&args.endpoint)?), Statuses { no_effect, unavailable }),
     });
     say_why_nothing_comes(&client, &args.queues).await;
     let mut queues = args.queues.into_iter();
@@ -220,6 +231,7 @@ async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
         .drain(args.drain)
         .grace(args.grace.saturating_add(UNKILLABLE))
         .stop_when_lost()
+        .on_warning(|text| output::say(output::one_line(text)))
         .report(|why| output::say(format!("cannot receive messages; retrying: {why}")));
     for queue in queues {
         worker = worker.also(queue);
@@ -233,10 +245,7 @@ async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
     if let Some(time_limit) = args.time_limit {
         worker = worker.timeout(time_limit);
     }
-    let handler = move |task, context| {
-        let handler = Arc::clone(&handler);
-        async move { handler.handle(task, context).await }
-    };
+    let handler = move |task, context| Arc::clone(&handler).handle(task, context);
     let signals = Mutex::new(Signals::new()?);
     let first = async {
         signals.lock().await.recv().await;

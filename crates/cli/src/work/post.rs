@@ -20,10 +20,18 @@ const EXPLANATION: Duration = Duration::from_secs(2);
 /// The longest `Retry-After` that is honoured. More is likelier a mistake, such as a time in place of a duration.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(24 * 3_600);
 
+/// The statuses to which the user has given a meaning.
+pub(super) struct Statuses {
+    /// No attempt had an effect.
+    pub(super) no_effect: Vec<u16>,
+    /// The service is down.
+    pub(super) unavailable: Vec<u16>,
+}
+
 /// Posts one message.
 pub(super) async fn post(
     endpoint: &Endpoint,
-    no_effect: &[u16],
+    statuses: &Statuses,
     task: Task,
     context: &TaskContext,
 ) -> Result<Output, TaskError> {
@@ -49,8 +57,8 @@ pub(super) async fn post(
         let _ = timeout(EXPLANATION, read(&mut body, &mut bytes, TEXT)).await;
         let delay = retry_after(&head.headers, clock::wall());
         context.retry_after(delay.unwrap_or_default());
-        let error = judge(head.status, &bytes[..bytes.len().min(TEXT)], delay);
-        return Err(vouched(error, no_effect.contains(&head.status.as_u16()), context));
+        let error = judge(head.status, &bytes[..bytes.len().min(TEXT)], delay, &statuses.unavailable);
+        return Err(vouched(error, statuses.no_effect.contains(&head.status.as_u16()), context));
     }
     let has_length = [header::CONTENT_LENGTH, header::TRANSFER_ENCODING].iter().any(|it| head.headers.contains_key(it));
     match read(&mut body, &mut bytes, OUTPUT).await {
@@ -96,7 +104,7 @@ fn is_eof(error: &hyper::Error) -> bool {
 }
 
 /// Translates a status that is no success.
-fn judge(status: StatusCode, body: &[u8], delay: Option<Duration>) -> TaskError {
+fn judge(status: StatusCode, body: &[u8], delay: Option<Duration>, unavailable: &[u16]) -> TaskError {
     let code = format!("HTTP_{}", status.as_u16());
     let body = String::from_utf8_lossy(body);
     let text = match body.trim() {
@@ -108,11 +116,7 @@ fn judge(status: StatusCode, body: &[u8], delay: Option<Duration>) -> TaskError 
         body => format!("{status}: {body}"),
     };
     match status.as_u16() {
-        // With a delay the whole worker rests, so the slot need not.
-        429 | 503 => {
-            let pause = delay.filter(|delay| !delay.is_zero()).map(|_| Duration::ZERO);
-            TaskError::Unavailable { dependency: String::new(), text, pause }
-        }
+        status if matches!(status, 429 | 503) || unavailable.contains(&status) => TaskError::unavailable(text),
         400..=499 => TaskError::permanent(code, text),
         _ => TaskError::Retry { code, text, delay: delay.filter(|delay| !delay.is_zero()) },
     }

@@ -165,6 +165,47 @@ fn a_worker_posts_no_other_message_before_retry_after() {
 }
 
 #[test]
+fn retry_after_holds_only_the_key_of_its_message() {
+    let (server, service) = (Server::start(&[]), Service::start(None));
+    server.rail(&["queue", "create", "jobs", "--key-by", "header:seller"]).ends(0);
+    let of = |seller: &str, status| {
+        let mut message = answers(status, "");
+        message["headers"] = json!({"seller": seller});
+        send(&server, &message);
+    };
+    let _worker = Background::rail(&server, &["work", "jobs", "--url", &service.url()]);
+    of("acme", "429 Slow Down\r\nRetry-After: 3600");
+    counted(&server, "jobs", "held", 1);
+    of("acme", "200 OK");
+    of("other", "200 OK");
+    counted(&server, "jobs", "acked", 1);
+    assert!(service.requests.lock()[1].1.contains("Rail-Header-Seller: other"));
+}
+
+#[test]
+fn a_request_keeps_a_counted_lease_past_its_time_limit() {
+    let (server, service) = (Server::start(&[]), Service::start(None));
+    server.rail(&["queue", "create", "jobs", "--max-leased", "1"]).ends(0);
+    send(&server, &json!({"body": "hang"}));
+    let work = ["work", "jobs", "--url", &service.url(), "--concurrency", "2", "--time-limit", "200ms"];
+    let mut worker = Background::rail(&server, &work);
+    worker.until_it_says("it keeps its lease");
+    worker.signal(nix::sys::signal::Signal::SIGTERM);
+    worker.ends(0);
+    assert_eq!(counted(&server, "jobs", "leased", 1)["failed"], 0);
+}
+
+#[test]
+fn a_status_can_say_that_the_service_is_unavailable() {
+    let (server, service) = (server(), Service::start(None));
+    send(&server, &answers("404 Not Found", "no route"));
+    let work = ["work", "jobs", "--url", &service.url(), "--url-unavailable", "404"];
+    server.rail(&[&work[..], &["--no-effect", "404"]].concat()).ends(2);
+    let _worker = Background::rail(&server, &work);
+    assert_eq!(counted(&server, "jobs", "acked", 1)["failed"], 0);
+}
+
+#[test]
 fn a_service_that_cannot_be_reached_or_trusted_is_unavailable() {
     let server = server();
     let dir = server.dir.path();
