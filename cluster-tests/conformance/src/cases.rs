@@ -6,9 +6,11 @@ mod crashes;
 mod credentials;
 mod database;
 mod errors;
+mod floods;
 mod health;
 mod hints;
 mod leases;
+mod limits;
 mod losses;
 mod networks;
 mod owners;
@@ -45,6 +47,12 @@ pub(crate) const ALL: &[Case] = &[
     case("blocked-worker", health::blocked_worker),
     case("proxy-answers", networks::proxy_answers),
     case("silent-connection", networks::silent_connection),
+    case("limit-after-timeout", limits::after_timeout),
+    case("limit-after-drain", limits::after_drain),
+    case("flood-of-orders", floods::of_new_orders),
+    case("flood-of-later-steps", floods::of_later_steps),
+    case("key-held", limits::held_key),
+    case("key-rate", limits::key_rate),
     case("inbox-crashes", crashes::all),
     case("saga-id-again", owners::id_again),
     case("inbox-failover", database::failover),
@@ -57,6 +65,9 @@ pub(crate) const ALL: &[Case] = &[
     case("shared-refusals", sharing::refusals),
     case("shared-losses", sharing::losses),
     case("shared-calls", sharing::calls),
+    case("shared-sizes", sharing::sizes),
+    case("shared-acks", sharing::acks),
+    case("key-full", sharing::full_key),
     case("hint-taken-over", hints::taken_over),
     case("hint-after-restore", hints::after_restore),
     case("stopped-process", leases::stopped_process),

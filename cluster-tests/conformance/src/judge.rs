@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::admin_service_client::AdminServiceClient as Admin;
+use ticketrail_proto::v1::commit_service_client::CommitServiceClient as Commits;
 use ticketrail_proto::v1::dead_letter_service_client::DeadLetterServiceClient as DeadLetters;
 use ticketrail_proto::v1::queue_service_client::QueueServiceClient as Queues;
 use ticketrail_proto::v1::saga_service_client::SagaServiceClient as Sagas;
@@ -357,6 +358,20 @@ impl Judge<'_> {
     /// Starts a saga. Fails if its id is taken.
     pub(crate) fn start(&self, saga: SagaId<'_>, input: &Value) -> anyhow::Result<()> {
         self.start_with(saga, input, BTreeMap::new())
+    }
+
+    /// Starts a saga for each input, whose `key` is its id.
+    pub(crate) fn start_all(&self, definition: &str, inputs: &[Value]) -> anyhow::Result<()> {
+        let part = |input: &Value| {
+            let saga = self.key((definition, input["key"].as_str().unwrap_or_default()));
+            let start = v1::StartSagaRequest { saga, input: input.to_string().into(), ..Default::default() };
+            v1::SagaPart { change: Some(v1::saga_part::Change::Start(start)) }
+        };
+        inputs.chunks(50).try_for_each(|inputs| {
+            let (namespace, saga) = (self.namespace.clone(), inputs.iter().map(part).collect());
+            let request = v1::CommitRequest { request_id: request_id(), namespace, saga, ..Default::default() };
+            call!(self, Commits.commit, request).map(drop)
+        })
     }
 
     /// The same as a start that is resent after a restore.

@@ -1,6 +1,8 @@
 //! A gRPC proxy in front of each node, which loses the answers that a case names. The node has carried the request out by then.
 //! It can also change the leader hints and the node that a port leads to, and answer in the nodes' place.
 
+mod requests;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Context as _, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt as _, Empty, StreamBody};
+use http_body_util::{BodyExt as _, Either, Empty, Full, StreamBody};
 use hyper::body::{Body as _, Frame, Incoming};
 use hyper::client::conn::http2::SendRequest;
 use hyper::{HeaderMap, Request, Response};
@@ -24,6 +26,7 @@ use tokio::task::JoinSet;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+pub(crate) use self::requests::SPOILED;
 use crate::wait::until;
 use crate::world::World;
 
@@ -50,6 +53,8 @@ pub(crate) enum Answer {
     Write,
     /// A write with several results.
     SharedWrite,
+    /// `INVALID` for a write of several items.
+    SharedInvalid,
     /// A receive that has leased messages.
     Deliveries,
     /// Verdicts. Extensions are none.
@@ -95,6 +100,12 @@ pub(crate) struct Seen {
     pub(crate) writes: u32,
     /// The results in those of them that have several.
     pub(crate) shared_results: usize,
+    /// Writes of several items that do not say how many they have.
+    pub(crate) uncounted: u32,
+    /// The bytes of the largest request to write or to settle.
+    pub(crate) largest_request: usize,
+    /// Those that the proxy has refused for their size.
+    pub(crate) too_large: u32,
     /// Answers that refuse the token.
     pub(crate) unauthenticated: u32,
     pub(crate) lost: u32,
@@ -110,6 +121,7 @@ struct Shared {
     fronts: BTreeMap<String, String>,
     to_lose: Mutex<Option<(Answer, Loss)>>,
     seen: Mutex<Seen>,
+    size_limit: Mutex<usize>,
     /// The calls other than probes, by the address of the node that got them.
     calls_to: Mutex<BTreeMap<String, u32>>,
     is_open: watch::Sender<bool>,
@@ -168,6 +180,7 @@ impl Proxy {
             fronts,
             to_lose: Mutex::default(),
             seen: Mutex::default(),
+            size_limit: Mutex::new(usize::MAX),
             calls_to: Mutex::default(),
             is_open: watch::Sender::new(true),
             holds_writes: watch::Sender::new(false),
@@ -215,6 +228,11 @@ impl Proxy {
     /// How many calls other than probes have gone to `node`.
     pub(crate) fn calls_to(&self, node: &str) -> u32 {
         self.shared.calls_to.lock().get(node).copied().unwrap_or(0)
+    }
+
+    /// Answers larger requests to write or to settle with HTTP 413, as nginx does.
+    pub(crate) fn limit_size(&self, bytes: usize) {
+        *self.shared.size_limit.lock() = bytes;
     }
 
     /// Loses the next such answer.
@@ -300,7 +318,7 @@ async fn connect_to_any(nodes: &[String]) -> anyhow::Result<(String, TcpStream)>
 
 async fn forward(
     request: Request<Incoming>,
-    mut node: SendRequest<Incoming>,
+    mut node: SendRequest<Either<Incoming, Full<Bytes>>>,
     shared: Arc<Shared>,
     connection: Arc<Connection>,
 ) -> anyhow::Result<Response<UnsyncBoxBody<Bytes, anyhow::Error>>> {
@@ -317,9 +335,29 @@ async fn forward(
         };
         return Ok(answer.body(Empty::new().map_err(anyhow::Error::from).boxed_unsync())?);
     }
+    let (request, writes) = if requests::MERGED.contains(&method.as_str()) {
+        let (mut head, body) = request.into_parts();
+        let body = body.collect().await?.to_bytes();
+        let writes = requests::writes(&method, &body);
+        if !shared.admits(&head.headers, body.len(), writes) {
+            let page = Full::from("<html><title>413 Request Entity Too Large</title></html>");
+            let answer = Response::builder().status(413).header("content-type", "text/html");
+            return Ok(answer.body(page.map_err(anyhow::Error::from).boxed_unsync())?);
+        }
+        head.headers.remove("content-length");
+        let body = if method == "Settle" { requests::spoil(&body).unwrap_or(body) } else { body };
+        (Request::from_parts(head, Either::Right(Full::new(body))), writes)
+    } else {
+        (request.map(Either::Left), 0)
+    };
     let waiting = (method == "GetSaga").then(|| OpenWait::new(&shared));
     let (mut head, body) = node.send_request(request).await?.into_parts();
     drop(waiting);
+    let is_invalid = head.headers.get("grpc-status").is_some_and(|code| code == "3");
+    if is_invalid && writes > 1 && shared.loss_of(Answer::SharedInvalid, 0).is_some() {
+        connection.cut.notify_one();
+        return std::future::pending().await;
+    }
     if is_probe {
         connection.is_probed.store(true, Ordering::SeqCst);
         if let Some(id) = &*shared.shown_id.lock() {
@@ -371,6 +409,16 @@ impl Shared {
         seen.unprobed += u32::from(!connection.is_probed.load(Ordering::SeqCst));
         seen.without_cluster_id += u32::from(!request.contains_key(metadata::CLUSTER));
         *self.calls_to.lock().entry(connection.node.clone()).or_default() += 1;
+    }
+
+    /// Counts a request of so many `bytes` and `writes`. Returns whether it is within the size limit.
+    fn admits(&self, request: &HeaderMap, bytes: usize, writes: usize) -> bool {
+        let (mut seen, fits) = (self.seen.lock(), bytes <= *self.size_limit.lock());
+        let said = request.get("ticketrail-shared").and_then(|count| count.to_str().ok()?.parse().ok());
+        seen.uncounted += u32::from(writes > 1 && said != Some(writes));
+        seen.largest_request = seen.largest_request.max(bytes);
+        seen.too_large += u32::from(!fits);
+        fits
     }
 
     /// Replaces the node's hint, so that no client goes around the proxy.

@@ -239,6 +239,9 @@ func follow(ctx context.Context, scripts []script, task *ticketrail.Task, ended 
 	case "no_effect":
 		return nil, ticketrail.NoEffect(s.Code, cause)
 	case "unavailable":
+		if s.DelayMS != nil {
+			return nil, ticketrail.Unavailable(cause).After(millis(*s.DelayMS))
+		}
 		return nil, ticketrail.Unavailable(cause)
 	case "future":
 		return make(chan error), nil

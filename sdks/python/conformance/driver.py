@@ -185,7 +185,7 @@ class Attempt:
             case "no_effect":
                 raise rail.NoEffectError(code, text)
             case "unavailable":
-                raise rail.DependencyUnavailableError(text)
+                raise rail.DependencyUnavailableError(text, **pick(script, "delay_ms"))
             case "future":
                 return fail_later(rail.PermanentError(code, text))
             case "lazy":

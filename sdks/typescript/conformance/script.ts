@@ -79,7 +79,7 @@ function end({ then = "return", output, commit, code = "", text = "", delay_ms: 
     case "no_effect":
       throw TaskError.noEffect(code, text);
     case "unavailable":
-      throw TaskError.unavailable(text);
+      throw TaskError.unavailable(text, { delayMs });
     case "future":
       return sleep(50).then(() => Promise.reject(TaskError.permanent(code, text)));
     case "lazy":

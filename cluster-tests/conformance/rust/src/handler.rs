@@ -171,12 +171,19 @@ fn began(key: &str, task: &Task, caller: Caller<'_>) -> Result<Value, TaskError>
 
 /// Waits until the file `gate` exists.
 async fn wait(gate: &Path, waits: Waits, key: &str, caller: Caller<'_>) -> Result<(), TaskError> {
-    let open = async {
+    let gate = gate.to_owned();
+    let looking = async move {
         while !gate.exists() {
             match waits {
                 Waits::Blocking => ticketrail_poll::pass(LOOK_EVERY),
                 Waits::Politely | Waits::Stubbornly => ticketrail_poll::pass_async(LOOK_EVERY).await,
             }
+        }
+    };
+    let open = async {
+        match caller.context().filter(|_| waits == Waits::Stubbornly) {
+            Some(context) => context.run_to_end(looking).await,
+            None => looking.await,
         }
     };
     let told = async {
@@ -220,7 +227,12 @@ fn end(client: &Client, script: Script, caller: Caller<'_>) -> Result<Output, Ta
             Caller::Participant(call, _) => call.no_effect(code, text),
             Caller::Marked(_) | Caller::Loop => TaskError::permanent(code, text),
         },
-        Then::Unavailable => TaskError::unavailable(text),
+        Then::Unavailable => {
+            if let Some((context, delay)) = caller.context().zip(delay_ms) {
+                context.retry_after(Duration::from_millis(delay));
+            }
+            TaskError::unavailable(text)
+        }
         Then::Lazy | Then::Unencodable => return Output::json(&f64::NAN),
         Then::Caused => {
             let cause = if code == "outage" { ErrorKind::ConnectionRefused.into() } else { io::Error::other("a bug") };

@@ -15,6 +15,8 @@ use crate::protocol::{Participate, Work, failure, print};
 
 /// How long a handler goes on after it is told to stop. Then the SDK drops it.
 const GRACE: Duration = Duration::from_secs(10);
+/// The same where a case waits for that: with a timeout or a drain time.
+const SHORT_GRACE: Duration = Duration::from_secs(2);
 
 /// What the worker has reported last.
 pub(crate) static STATE: Mutex<WorkerState> = Mutex::new(WorkerState::Stopped);
@@ -49,10 +51,10 @@ pub(crate) async fn work(client: &Client, work: Work) -> anyhow::Result<Value> {
         worker = worker.concurrency(concurrency);
     }
     if let Some(drain) = work.drain_ms {
-        worker = worker.drain(Duration::from_millis(drain));
+        worker = worker.drain(Duration::from_millis(drain)).grace(SHORT_GRACE);
     }
     if let Some(timeout) = work.timeout_ms {
-        worker = worker.timeout(Duration::from_millis(timeout));
+        worker = worker.timeout(Duration::from_millis(timeout)).grace(SHORT_GRACE);
     }
     if let Some(postgres) = work.postgres {
         let (inbox, client) = (PostgresInbox::connect(&postgres.config())?, client.clone());

@@ -1,4 +1,4 @@
-//! Concurrent sends, publishes and starts share calls, and each keeps its own fate.
+//! Concurrent sends, publishes, starts and acks share calls, and each keeps its own fate.
 
 use std::collections::BTreeSet;
 
@@ -6,10 +6,11 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use ticketrail_proto::v1::QueueSettings;
 
-use super::send;
+use super::limits::by_store;
+use super::{body, send};
 use crate::driver::Driver;
 use crate::judge::{self, step};
-use crate::proxy::{Answer, Loss};
+use crate::proxy::{Answer, Loss, SPOILED};
 use crate::stage::{Stage, with};
 use crate::wait::{same, until};
 
@@ -17,6 +18,8 @@ use crate::wait::{same, until};
 const CALLS: usize = 48;
 /// So many that some meet, although backoffs spread them over a second. The proxy still has a stream for each.
 const MANY: usize = 90;
+/// The most bytes of a merged request: its items, and a little for what surrounds them.
+const MERGED_BYTES: usize = (256 + 8) << 10;
 
 fn publish(key: usize) -> Value {
     json!({"do": "publish", "topic": "events", "event": {"body": {"key": key.to_string()}, "type": "Placed"}})
@@ -125,7 +128,7 @@ pub(super) fn calls(stage: &Stage<'_>) -> anyhow::Result<()> {
         let header = judge.saga(("order", &format!("o-{key}")))?.headers.remove("traceparent").unwrap_or_default();
         ensure!(header.starts_with(&trace(key)), "expected the trace {} in its saga, but got {header:?}", trace(key));
     }
-    Ok(())
+    same("shared calls without the number of their items", stage.proxy.seen().uncounted, 0)
 }
 
 pub(super) fn refusals(stage: &Stage<'_>) -> anyhow::Result<()> {
@@ -141,6 +144,14 @@ pub(super) fn refusals(stage: &Stage<'_>) -> anyhow::Result<()> {
     for key in &bad {
         same("a bad message", &sent[*key]["error"]["reason"], "INVALID")?;
     }
+
+    // If that answer is lost, the same answer to the repeat proves that nothing has happened.
+    judge.queues(&["again"])?;
+    stage.proxy.lose(Answer::SharedInvalid, Loss::Cut);
+    let calls =
+        (0..CALLS).map(|key| send_with_id("again", key, &key.to_string().repeat(if key % 2 == 0 { 1 } else { 300 })));
+    succeeded(with_slow_answers(stage, &driver, calls, ("again", CALLS / 2))?.iter().step_by(2))?;
+    stage.proxy.has_lost()?;
 
     bad.iter().try_for_each(|key| judge.start(("order", &format!("o-{key}")), &json!({"key": "another"})))?;
     let started = with_slow_answers(stage, &driver, (0..CALLS).map(start), ("steps", CALLS))?;
@@ -164,6 +175,87 @@ pub(super) fn refusals(stage: &Stage<'_>) -> anyhow::Result<()> {
     (0..6).try_for_each(|_| judge.ack(&judge.receive("full")?))?;
     succeeded(&results(&driver)?)?;
     same("messages in the full queue", judge.stats("full")?.enqueued, 6 + bad.len() as u64)
+}
+
+pub(super) fn full_key(stage: &Stage<'_>) -> anyhow::Result<()> {
+    stage.judge.queue("orders", QueueSettings { key_max_depth: Some(1), ..by_store() })?;
+    let driver = stage.driver()?;
+    // The first ones would take all places of calls in flight.
+    let waits = |key: &usize| *key < 8 || key % 4 == 3;
+    let call = |key: usize| {
+        let store = if waits(&key) { "full".to_owned() } else { key.to_string() };
+        json!({"do": "send", "queue": "orders", "message": {"body": {"key": store}, "headers": {"store": store}}})
+    };
+    driver.ask(call(0))?;
+    begin(&driver, (0..CALLS).map(call))?;
+    let others = || (0..CALLS).filter(|key| !waits(key));
+    have_ended(&driver, others())?;
+    same("calls that have ended while a key is full", driver.all("ended").len(), others().count())?;
+    same("messages", stage.judge.stats("orders")?.enqueued, 1 + others().count() as u64)
+}
+
+fn merged_within_limit(stage: &Stage<'_>) -> anyhow::Result<()> {
+    let largest = stage.proxy.seen().largest_request;
+    ensure!(largest <= MERGED_BYTES, "expected requests of at most {MERGED_BYTES} bytes, but one had {largest}");
+    Ok(())
+}
+
+pub(super) fn sizes(stage: &Stage<'_>) -> anyhow::Result<()> {
+    let (judge, proxy, driver) = (&stage.judge, &stage.proxy, prepare(stage, json!({}))?);
+    let large = |queue: &str, bytes| send(queue, &"x".repeat(bytes));
+    succeeded(&with_slow_answers(stage, &driver, vec![large("orders", 20_000); CALLS], ("orders", CALLS))?)?;
+    merged_within_limit(stage)?;
+
+    // One fits, and two do not. If a connection breaks first, the outcome is rightly unknown.
+    proxy.limit_size(3_000);
+    let mut round = 0;
+    stage.world.nemesis.undisturbed(|| {
+        round += 1;
+        let (queue, before) = (format!("split-{round}"), proxy.seen().too_large);
+        judge.queues(&[&queue])?;
+        proxy.hold_writes(true);
+        begin(&driver, vec![large(&queue, 2_000); CALLS])?;
+        until("a call that is too large", || (proxy.seen().too_large > before).then_some(()).context("none came"))?;
+        proxy.hold_writes(false);
+        succeeded(&results(&driver)?)?;
+        same("messages", judge.stats(&queue)?.enqueued, CALLS as u64)
+    })?;
+    stage.world.nemesis.undisturbed(|| {
+        let before = proxy.seen().too_large;
+        let [kind, _] = driver.fails(large("orders", 4_000))?;
+        same(
+            "the error and the attempts of a send that is too large",
+            (&*kind, proxy.seen().too_large - before),
+            ("refused", 1),
+        )
+    })
+}
+
+pub(super) fn acks(stage: &Stage<'_>) -> anyhow::Result<()> {
+    const JOBS: usize = 24;
+    let judge = &stage.judge;
+    judge.queues(&["orders"])?;
+    // An ack that fails is not made up for by another delivery.
+    let driver = stage.worker(json!({"do": "work", "queue": "orders", "concurrency": JOBS, "lease_ms": 600_000}))?;
+    let end_together = |key: &str, outputs: Vec<Value>| {
+        let gate = stage.gate(key);
+        for output in outputs {
+            judge.send("orders", body(key, [json!({"gate": gate.0, "output": output})]))?;
+        }
+        until("all handlers", || same("handlers", driver.events("began", key).len(), JOBS))?;
+        gate.open()
+    };
+    let outputs = |bytes| vec![json!({"text": "x".repeat(bytes)}); JOBS];
+    end_together("large", outputs(16_000))?;
+    judge.acked_cleanly("orders", JOBS as u64)?;
+    merged_within_limit(stage)?;
+
+    // Four fit into a request, and the server finds one invalid.
+    stage.proxy.limit_size(5_000);
+    let mut outputs = outputs(1_000);
+    outputs[JOBS / 2] = json!({SPOILED: true});
+    end_together("split", outputs)?;
+    judge.until_stats("orders", "all valid acks", |stats| stats.acked == 2 * JOBS as u64 - 1).map(drop)
 }
 
 pub(super) fn losses(stage: &Stage<'_>) -> anyhow::Result<()> {

@@ -111,7 +111,9 @@ final class Script {
                     : TaskException.retry(code, text);
             case "permanent" -> throw TaskException.permanent(code, text);
             case "no_effect" -> throw TaskException.noEffect(code, text);
-            case "unavailable" -> throw TaskException.unavailable(text);
+            case "unavailable" -> throw script.hasNonNull("delay_ms")
+                    ? TaskException.unavailable(text, Json.millis(script.get("delay_ms")))
+                    : TaskException.unavailable(text);
             case "future" -> CompletableFuture.supplyAsync(() -> {
                 throw TaskException.permanent(code, text);
             });
