@@ -1,7 +1,7 @@
 //! Keys: the messages of a queue take turns by seller, store or tenant, and each key has its own limits.
 
 mod list;
-mod rule;
+pub(crate) mod rule;
 
 use std::ops::Deref;
 use std::time::SystemTime;
@@ -43,7 +43,7 @@ pub struct KeyHold {
     pub key: String,
     /// The reason.
     pub reason: KeyHoldReason,
-    /// When its rate allows the next message. `None` for other reasons.
+    /// When its rate allows the next message, or its pause or hold ends. `None`: it waits for a lease to end, or for an operator.
     pub more_at: Option<SystemTime>,
 }
 
@@ -53,6 +53,7 @@ impl KeyHold {
             v1::KeyHoldReason::Paused => KeyHoldReason::Paused,
             v1::KeyHoldReason::MaxLeased => KeyHoldReason::MaxLeased,
             v1::KeyHoldReason::Rate => KeyHoldReason::Rate,
+            v1::KeyHoldReason::Unavailable => KeyHoldReason::Unavailable,
             v1::KeyHoldReason::Unspecified => KeyHoldReason::Other,
         };
         Self { key: hold.key, reason, more_at: wire::maybe_time(hold.more_at) }
@@ -69,7 +70,7 @@ impl KeyHold {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum KeyHoldReason {
-    /// Its rule pauses it.
+    /// An operator has paused it.
     Paused,
     /// It has as many leases as it may have.
     MaxLeased,
@@ -77,6 +78,8 @@ pub enum KeyHoldReason {
     Rate,
     /// A reason that this version does not know.
     Other,
+    /// A worker has settled one of its messages as unavailable.
+    Unavailable,
 }
 
 impl KeyHoldReason {
@@ -86,6 +89,7 @@ impl KeyHoldReason {
             Self::Paused => "paused",
             Self::MaxLeased => "max_leased",
             Self::Rate => "rate",
+            Self::Unavailable => "unavailable",
             Self::Other => "other",
         }
     }
@@ -96,6 +100,7 @@ impl KeyHoldReason {
             Self::Paused => "is paused",
             Self::MaxLeased => "has as many leases as it may have",
             Self::Rate => "has reached its rate limit",
+            Self::Unavailable => "is reported unavailable by a worker",
             Self::Other => "is held",
         }
     }

@@ -8,6 +8,7 @@ use ticketrail_proto::methods::queue_service;
 use ticketrail_proto::v1;
 
 use crate::cancel::MessageRef;
+use crate::format::KEY_OPERATIONS_FORMAT;
 use crate::message::{MessageInfo, MessageState, NewMessage};
 use crate::receive::ReceiveCall;
 use crate::report::MessageDetails;
@@ -219,6 +220,13 @@ impl Peek {
         self
     }
 
+    /// Only messages with this key; the empty key is that of the messages without a value. A dead letter also matches by the key
+    /// that a redrive would give it. It needs format 12.
+    pub fn key(mut self, key: impl Into<String>) -> Self {
+        self.filter().key = Some(key.into());
+        self
+    }
+
     /// Only messages of this type.
     pub fn message_type(mut self, message_type: impl Into<String>) -> Self {
         self.filter().r#type = message_type.into();
@@ -254,6 +262,9 @@ impl Peek {
     /// # Errors
     /// As for every read.
     pub async fn details(self) -> Result<PeekDetailsPage, Error> {
+        if self.request.filter.as_ref().is_some_and(|filter| filter.key.is_some()) {
+            self.client.require_format(KEY_OPERATIONS_FORMAT, "a filter by key").await?;
+        }
         let make = || self.request.clone();
         let page = self.client.reading().read(make, queue_service::PEEK).await?;
         // A peek does not say what holds a message.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ticketrail_proto::methods::cluster_service;
 use ticketrail_proto::v1;
 
-use crate::{Admin, Error};
+use crate::{Admin, Error, Reason};
 
 /// The versions of a cluster's members, and its format. A node of 0.1.0 reports neither.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -48,6 +48,17 @@ pub struct UpgradeFinalized {
 }
 
 impl Admin {
+    /// Whether the cluster uses this format or a newer one, and so has the features that need it. It needs no permission.
+    ///
+    /// # Errors
+    /// As for every read.
+    pub async fn has_format(&self, format: u32) -> Result<bool, Error> {
+        match self.client().require_format(format, "the caller").await {
+            Err(error) if error.reason() == Some(&Reason::Upgrading) => Ok(false),
+            checked => checked.map(|()| true),
+        }
+    }
+
     /// Switches an upgraded cluster to the newest format, which enables the features that need it. After that, no node can be rolled
     /// back to a version that cannot read the format.
     ///

@@ -24,7 +24,7 @@ pub struct KeyInfo {
     pub leased: u64,
     /// Since when its oldest ready message has been ready. `None`: none is ready.
     pub oldest_ready_at: Option<SystemTime>,
-    /// Why its messages are not delivered. `None`: it takes its turns, or has no ready message and is not paused.
+    /// Why its messages are not delivered. `None`: it takes its turns, or has no ready message and is neither paused nor unavailable.
     pub hold: Option<KeyHold>,
     /// Its rule. `None`: it has none.
     pub rule: Option<KeyRule>,
@@ -60,7 +60,7 @@ pub struct KeyPage {
 }
 
 impl Admin {
-    /// Lists the keys of a queue that have messages or a rule. By default, it shows the first 100, by name.
+    /// Lists the keys of a queue that have messages or a rule, or are held until a time. By default, it shows the first 100, by name.
     ///
     /// ```no_run
     /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {

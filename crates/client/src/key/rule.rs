@@ -6,8 +6,8 @@ use ticketrail_proto::methods::admin_service;
 use ticketrail_proto::v1;
 
 use crate::call::Attempt;
-use crate::format::KEYS_FORMAT;
-use crate::{Admin, Error};
+use crate::format::{KEY_OPERATIONS_FORMAT, KEYS_FORMAT};
+use crate::{Admin, Client, Error, wire};
 
 /// What one key has instead of its queue's `key_…` settings. An absent field is not overridden. Each field has a method that
 /// sets it.
@@ -94,7 +94,7 @@ impl Admin {
     /// [`Reason::Upgrading`](crate::Reason::Upgrading) until the cluster's upgrade from 0.2.0 is finalized; otherwise as for
     /// [`Admin::update_queue_with`].
     pub async fn put_key_rule(&self, queue: &str, key: &str, rule: KeyRule) -> Result<(), Error> {
-        self.change_key_rule(queue, key, rule, false).await
+        self.change_key_rules(request(queue, key, rule)).await
     }
 
     /// As [`Admin::put_key_rule`], but the weight and the limits that `rule` lacks are no longer overridden. A pause stays as it
@@ -103,7 +103,20 @@ impl Admin {
     /// # Errors
     /// As for [`Admin::put_key_rule`], except that `rule` may be empty.
     pub async fn replace_key_rule(&self, queue: &str, key: &str, rule: KeyRule) -> Result<(), Error> {
-        self.change_key_rule(queue, key, rule, true).await
+        self.replace_key_rules(queue, [(key, rule)]).await
+    }
+
+    /// As [`Admin::replace_key_rule`], for up to 500 keys in one change with one audit record. If one is refused, nothing happens.
+    ///
+    /// # Errors
+    /// As for [`Admin::replace_key_rule`]. More than one key needs format 12.
+    pub async fn replace_key_rules<K: Into<String>>(
+        &self,
+        queue: &str,
+        rules: impl IntoIterator<Item = (K, KeyRule)>,
+    ) -> Result<(), Error> {
+        let Some(request) = replacing(queue, rules) else { return Ok(()) };
+        self.change_key_rules(request).await
     }
 
     /// Stops the delivery of a key's messages. Producers can still enqueue.
@@ -114,7 +127,17 @@ impl Admin {
         self.put_key_rule(queue, key, KeyRule::default().paused(true)).await
     }
 
-    /// Resumes the delivery of a key's messages.
+    /// As [`Admin::pause_key`], but the pause ends after `time`, at most 366 days. It replaces an earlier pause. It is no part of the
+    /// key's rule: [`KeyInfo::hold`](crate::KeyInfo::hold) shows it.
+    ///
+    /// # Errors
+    /// As for [`Admin::put_key_rule`]. It needs format 12.
+    pub async fn pause_key_for(&self, queue: &str, key: &str, time: Duration) -> Result<(), Error> {
+        let pause = request(queue, key, KeyRule::default().paused(true));
+        self.change_key_rules(v1::PutKeyRuleRequest { pause_for: Some(wire::to_duration(time)), ..pause }).await
+    }
+
+    /// Resumes the delivery of a key's messages: ends its pause, and a worker's hold.
     ///
     /// # Errors
     /// As for [`Admin::put_key_rule`].
@@ -122,7 +145,7 @@ impl Admin {
         self.put_key_rule(queue, key, KeyRule::default().paused(false)).await
     }
 
-    /// Deletes the rule of a key, which also ends its pause. Returns whether it had one.
+    /// Deletes the rule of a key, which also ends its pause and a worker's hold. Returns whether it had a rule.
     ///
     /// # Errors
     /// [`Reason::Upgrading`](crate::Reason::Upgrading) until the cluster's upgrade from 0.2.0 is finalized; otherwise as for
@@ -139,17 +162,44 @@ impl Admin {
         self.client().changing().change(Duration::ZERO, make, admin_service::DELETE_KEY_RULE, read).await
     }
 
-    async fn change_key_rule(&self, queue: &str, key: &str, rule: KeyRule, replace: bool) -> Result<(), Error> {
-        self.client().require_format(KEYS_FORMAT, "the rule of a key").await?;
+    async fn change_key_rules(&self, request: v1::PutKeyRuleRequest) -> Result<(), Error> {
+        check_format(self.client(), &request).await?;
         let make = |attempt: Attempt| v1::PutKeyRuleRequest {
             request_id: Some(attempt.id),
             namespace: self.client().namespace().to_owned(),
-            queue: queue.to_owned(),
-            key: key.to_owned(),
-            rule: Some(rule.into_wire()),
-            replace,
+            ..request.clone()
         };
         let read = |_: v1::PutKeyRuleResponse| Ok(Ok(()));
         self.client().changing().change(Duration::ZERO, make, admin_service::PUT_KEY_RULE, read).await
     }
+}
+
+fn request(queue: &str, key: impl Into<String>, rule: KeyRule) -> v1::PutKeyRuleRequest {
+    v1::PutKeyRuleRequest {
+        queue: queue.to_owned(),
+        key: key.into(),
+        rule: Some(rule.into_wire()),
+        ..Default::default()
+    }
+}
+
+/// The request that replaces these rules. `None`: there are none.
+pub(crate) fn replacing<K: Into<String>>(
+    queue: &str,
+    rules: impl IntoIterator<Item = (K, KeyRule)>,
+) -> Option<v1::PutKeyRuleRequest> {
+    let mut rules = rules.into_iter();
+    let (key, rule) = rules.next()?;
+    let more = rules.map(|(key, rule)| v1::KeyRuleChange { key: key.into(), rule: Some(rule.into_wire()) }).collect();
+    Some(v1::PutKeyRuleRequest { replace: true, more, ..request(queue, key, rule) })
+}
+
+/// Refuses a request of which an older node would drop a part.
+pub(crate) async fn check_format(client: &Client, request: &v1::PutKeyRuleRequest) -> Result<(), Error> {
+    let (needs, feature) = match (request.pause_for, request.more.is_empty()) {
+        (Some(_), _) => (KEY_OPERATIONS_FORMAT, "pausing a key for a time"),
+        (None, false) => (KEY_OPERATIONS_FORMAT, "a change of several rules"),
+        (None, true) => (KEYS_FORMAT, "the rule of a key"),
+    };
+    client.require_format(needs, feature).await
 }

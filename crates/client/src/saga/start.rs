@@ -28,7 +28,7 @@ impl Saga {
     /// # async fn example(client: ticketrail_client::Client, order: Order) -> Result<(), ticketrail_client::Error> {
     /// let started = client.saga("order").start("o-7001", &order).search_key("shopper-9").await?;
     /// if started.phase.is_final() {
-    ///     println!("it was cancelled before it began");
+    ///     println!("it has ended already");
     /// }
     /// # Ok(())
     /// # }
@@ -172,7 +172,7 @@ async fn alone(client: &Client, request: v1::StartSagaRequest, attempts: Attempt
 pub struct Started {
     /// Whether it had started before.
     pub already_started: bool,
-    /// Its phase. [`Phase::Compensated`] if it was cancelled before it could start.
+    /// Its phase. [`Phase::Compensated`] if it was cancelled before it could start, or has failed at once, as on a condition.
     pub phase: Phase,
     /// The version of its definition.
     pub version: u32,

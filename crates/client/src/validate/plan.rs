@@ -5,7 +5,7 @@ use std::time::Duration;
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::planned_change::Request;
 
-use crate::format::KEYS_FORMAT;
+use crate::key::rule;
 use crate::saga::Definition;
 use crate::{
     Client, DependencySettings, Error, EventFilter, KeyRule, OnFull, PutSchedule, QueueConfig, Retention, wire,
@@ -46,8 +46,8 @@ impl Plan {
             | Request::SetNamespace(v1::SetNamespaceRequest { defaults: settings, .. }) = request
             {
                 QueueConfig::from_wire(settings.clone().unwrap_or_default()).check_format(client).await?;
-            } else if let Request::PutKeyRule(_) = request {
-                client.require_format(KEYS_FORMAT, "the rule of a key").await?;
+            } else if let Request::PutKeyRule(put) = request {
+                rule::check_format(client, put).await?;
             }
         }
         Ok(())
@@ -73,8 +73,16 @@ impl Plan {
 
     /// Replaces the rule of a key.
     pub fn replace_key_rule(self, queue: impl Into<String>, key: impl Into<String>, rule: KeyRule) -> Self {
-        let (queue, key, rule) = (queue.into(), key.into(), Some(rule.into_wire()));
-        self.with(Request::PutKeyRule(v1::PutKeyRuleRequest { queue, key, rule, replace: true, ..Default::default() }))
+        self.replace_key_rules(queue, [(key, rule)])
+    }
+
+    /// Replaces the rules of up to 500 keys, as one change. With no keys, it adds no change.
+    pub fn replace_key_rules<K: Into<String>>(
+        self,
+        queue: impl Into<String>,
+        rules: impl IntoIterator<Item = (K, KeyRule)>,
+    ) -> Self {
+        rule::replacing(&queue.into(), rules).map(Request::PutKeyRule).into_iter().fold(self, Self::with)
     }
 
     /// Deletes a queue.

@@ -126,6 +126,7 @@ async fn a_peek_has_filters_and_shows_all_there_is() {
         priority: Some(3),
         enqueued_until: Some(at.into()),
         min_failures: 2,
+        key: None,
     };
     assert_eq!(filter, expected);
     let info = &page.messages[0];

@@ -127,3 +127,23 @@ async fn an_older_cluster_gets_no_setting_or_rule_of_keys() {
     let plain = admin.update_queue_with("labels", none().max_leased(5)).await.expect_err("no such call");
     assert_eq!(plain.refusal().map(|refusal| refusal.code), Some(tonic::Code::Unimplemented));
 }
+
+#[tokio::test]
+async fn an_older_cluster_gets_no_filter_by_key_no_timed_pause_and_no_batch_of_rules() {
+    let (client, server) = shop().await;
+    server.desk(|desk| desk.formats = vec![11; 100]);
+    let (admin, dead) = (client.admin(), client.dead_letters("labels.dlq"));
+    let rules = ["acme", "zenith"].map(|key| (key, KeyRule::default().weight(2)));
+    let results = [
+        client.queue("labels").peek().key("").await.map(drop),
+        dead.redrive().key("acme").count().await.map(drop),
+        dead.discard().key("").await.map(drop),
+        admin.pause_key_for("labels", "acme", Duration::from_secs(60)).await,
+        admin.replace_key_rules("labels", rules).await,
+        admin.validate().plan(Plan::default().replace_key_rules("labels", rules)).await.map(drop),
+    ];
+    for result in results {
+        assert_eq!(result.expect_err("refused").reason(), Some(&Reason::Upgrading));
+    }
+    assert_eq!([admin.has_format(11).await.ok(), admin.has_format(12).await.ok()], [Some(true), Some(false)]);
+}
