@@ -95,7 +95,7 @@ impl Verb {
             ),
             Verb::ResumeKey => ask(
                 format!("Resume the key {} of {name}?", key_text(key)),
-                "Its messages are delivered again, within its limits.",
+                "This ends its pause, and a worker's hold. Its messages are delivered again, within its limits.",
                 "Resume the key",
                 &[Why],
                 ("queue key resume", &[name, key], WHY),

@@ -35,6 +35,9 @@ pub(crate) struct Asked {
     kind: String,
     /// Only messages with this tag, as `key=value`.
     tag: String,
+    /// `key`: only messages with the key below. The empty key is a key too, so its absence cannot say that.
+    by: String,
+    key: String,
     /// Where the page starts.
     after: String,
     /// `day`: the charts show 24 hours.
@@ -67,8 +70,11 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
         if let Some((name, value)) = asked.tag.split_once('=') {
             call = call.tag(name, value);
         }
+        if asked.by == "key" {
+            call = call.key(&asked.key);
+        }
         let page = match call.await {
-            Err(error) if error.reason() == Some(&Reason::PermissionDenied) => Err(error),
+            Err(error) if matches!(error.reason(), Some(Reason::PermissionDenied | Reason::Upgrading)) => Err(error),
             page => Ok(page?),
         };
         html! {
@@ -239,10 +245,11 @@ fn messages(look: &Look, info: &QueueDetails, state: MessageState, asked: &Asked
         MessageState::Blocked => stats.blocked,
         MessageState::Leased => stats.leased,
     };
-    let Asked { group, kind, tag, .. } = asked;
-    let chosen = [("name", info.name.as_str()), ("group", group), ("kind", kind), ("tag", tag)];
+    let Asked { group, kind, tag, by, key, .. } = asked;
+    let chosen =
+        [("name", info.name.as_str()), ("group", group), ("kind", kind), ("tag", tag), ("by", by), ("key", key)];
     let url = |state: MessageState| look.url("/queue", chosen.into_iter().chain([("state", state.as_str())]));
-    let is_filtered = !(group.is_empty() && kind.is_empty() && tag.is_empty());
+    let is_filtered = !(group.is_empty() && kind.is_empty() && tag.is_empty()) || by == "key";
     html! {
         section #messages {
             h2 { "Messages" }
@@ -261,6 +268,10 @@ fn messages(look: &Look, info: &QueueDetails, state: MessageState, asked: &Asked
                     (look.hidden_namespace())
                     input type="hidden" name="name" value=(info.name);
                     input type="hidden" name="state" value=(state.as_str());
+                    @if by == "key" {
+                        input type="hidden" name="by" value="key";
+                        label { "Key" input name="key" value=(key) placeholder="(no value)"; }
+                    }
                     label { "Group" input name="group" value=(group) maxlength="256"; }
                     label { "Type" input name="kind" value=(kind) maxlength="256" placeholder="order.placed"; }
                     label { "Tag" input name="tag" value=(tag) pattern=".+=.*" placeholder="key=value"; }

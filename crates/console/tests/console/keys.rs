@@ -41,3 +41,22 @@ async fn keys_are_listed_paused_and_resumed_and_a_message_says_what_holds_it() {
     assert_eq!(site.post("/do/resume-key?name=labels&key=a%26b", "", ORIGIN).await.0, StatusCode::SEE_OTHER);
     assert_eq!((paused("a&b").await, paused("").await), (Some(false), Some(true)));
 }
+
+#[tokio::test]
+async fn a_key_links_to_its_messages_and_a_pause_shows_its_end() {
+    let site = Site::open().await;
+    let (admin, labels) = (site.client.admin(), site.client.queue("labels"));
+    admin.create_queue_with("labels", QueueConfig::default().key_by("header:seller")).await.expect("created");
+    labels.send("of nobody").await.expect("sent");
+    labels.send("of acme").header("seller", "acme").await.expect("sent");
+    admin.pause_key_for("labels", "idle", std::time::Duration::from_secs(3_600)).await.expect("paused");
+    let page = site.get("/queue?name=labels").await.1;
+    assert!(page.contains("; more ") && page.contains("/do/resume-key?name=labels&amp;key=idle"), "{page}");
+    for (link, shown) in
+        [("/queue?name=labels&key=acme&by=key", [true, false]), ("/queue?name=labels&by=key", [false, true])]
+    {
+        assert!(page.contains(&link.replace('&', "&amp;")), "{page}");
+        let messages = site.get(link).await.1;
+        assert_eq!(["of acme", "of nobody"].map(|body| messages.contains(body)), shown, "{messages}");
+    }
+}

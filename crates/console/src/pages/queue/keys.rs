@@ -45,10 +45,12 @@ pub(super) async fn section(look: &Look, queue: &QueueDetails) -> Result<Markup,
 
 fn row(look: &Look, queue: &str, info: &KeyInfo) -> Markup {
     let object = [("name", queue), ("key", info.key.as_str())];
+    let messages = look.url("/queue", object.into_iter().chain([("by", "key")]));
+    let is_unavailable = info.hold.as_ref().is_some_and(|hold| hold.reason == KeyHoldReason::Unavailable);
     html! {
         tr data-key=(format!("key {:?}", info.key)) {
             th scope="row" { (ui::key(&info.key)) }
-            td.n { (number(info.depth)) }
+            td.n { a href=(format!("{messages}#messages")) { (number(info.depth)) } }
             td.n { (number(info.ready)) }
             td.n { (number(info.leased)) }
             td { @if let Some(at) = info.oldest_ready_at { (short(look.now.duration_since(at).unwrap_or_default())) } }
@@ -64,6 +66,7 @@ fn row(look: &Look, queue: &str, info: &KeyInfo) -> Markup {
             }
             td {
                 @if info.effective.paused == Some(true) { (Verb::ResumeKey.link(look, "Resume", object)) } @else {
+                    @if is_unavailable { (Verb::ResumeKey.link(look, "Resume", object)) " " }
                     (Verb::PauseKey.link(look, "Pause", object))
                 }
             }
