@@ -125,24 +125,30 @@ pub(crate) fn command() -> Command {
 
 /// Parses the command line and runs the command.
 pub(crate) fn run() -> Result<Exit, Failure> {
-    let matches = command().try_get_matches().map_err(outbox::without_password).unwrap_or_else(|error| {
-        let error = with_plain_values(error);
-        // Monitoring systems read the usual exit code for a usage error as critical.
-        let checking = std::env::args().nth(1).is_some_and(|verb| verb == "check");
-        if checking && error.use_stderr() {
-            let _ = error.print();
-            std::process::exit(Exit::NotKnown.code().into());
-        }
-        if error.use_stderr() && asks_for_json(std::env::args_os()) {
-            let text = error.to_string();
-            let what = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
-            crate::output::say(Failure::usage(what, "see --help").json());
-            std::process::exit(Exit::Usage.code().into());
-        }
-        error.exit()
-    });
+    let mut command = command();
+    let matches = command
+        .try_get_matches_from_mut(std::env::args_os())
+        .map_err(outbox::without_password)
+        .unwrap_or_else(|error| {
+            let error = with_plain_values(error);
+            // Monitoring systems read the usual exit code for a usage error as critical.
+            let checking = std::env::args().nth(1).is_some_and(|verb| verb == "check");
+            if checking && error.use_stderr() {
+                let _ = error.print();
+                std::process::exit(Exit::NotKnown.code().into());
+            }
+            if error.use_stderr() && asks_for_json(std::env::args_os()) {
+                let text = error.to_string();
+                let what = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
+                crate::output::say(Failure::usage(what, "see --help").json());
+                std::process::exit(Exit::Usage.code().into());
+            }
+            error.exit()
+        });
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     ticketrail_client::command_line::repeat_connection(&crate::connect::typed_flags(&matches));
+    crate::empty::in_flags(&command, &matches).iter().for_each(crate::output::say);
+    drop(command);
     dispatch(cli)
 }
 

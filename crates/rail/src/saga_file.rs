@@ -10,9 +10,9 @@ use ticketrail_client::saga::{Definition, Events, Review, Step};
 use ticketrail_input::Mistake;
 use ticketrail_input::document::{Entry, Node, Plain, Value, unknown_key};
 
-use crate::parse;
 use crate::settings::precision;
 use crate::yaml;
+use crate::{empty, parse};
 
 /// A definition, and where each of its fields stands in the file.
 #[derive(Debug, Clone, PartialEq)]
@@ -85,25 +85,10 @@ impl SagaFile {
         self.root.as_ref().map(precision::notes).unwrap_or_default()
     }
 
-    /// The queues and topics whose names are empty, which means the same as none. A template may have lacked a value.
+    /// A warning for each name that is empty, which means the same as none.
     pub(crate) fn empty_names(&self) -> Vec<Mistake> {
-        let Some(root) = &self.root else { return Vec::new() };
-        let part = |key| root.entry(key).map(|entry| &entry.node);
-        let steps = steps_of(root).iter().flat_map(|step| [step].into_iter().chain(steps_of(step)));
-        let empty = |node: &Node| {
-            let entries = ["undo", "publish", "queue"].map(|key| node.entry(key)).into_iter().flatten();
-            let say = |Entry { key, line, .. }: &Entry| {
-                Mistake::new(*line, format!("{key} is empty, so there is no {key} here"))
-            };
-            entries.filter(|entry| entry.node.as_text() == Some("")).map(say).collect::<Vec<_>>()
-        };
-        steps.chain(part("cancelled")).chain(part("review")).flat_map(empty).collect()
+        self.root.iter().flat_map(empty::in_file).map(|value| value.warning()).collect()
     }
-}
-
-/// The steps of a definition, or the inner steps of a step.
-fn steps_of(node: &Node) -> &[Node] {
-    if let Some(Value::List(steps)) = node.entry("steps").map(|entry| &entry.node.value) { steps } else { &[] }
 }
 
 /// A value of the file.
@@ -379,7 +364,8 @@ retention: 7d
         let read = SagaFile::parse(text).expect("a definition");
         let expected = Definition::new("no").deadline(Duration::from_secs(300));
         assert_eq!(read.definition, expected.step(Step::queue("010", "1.10").status("007")));
-        assert_eq!(read.empty_names(), [Mistake::new(5, "undo is empty, so there is no undo here")]);
+        let warning = "warning: undo is empty, so this step is never undone; is a variable unset?";
+        assert_eq!(read.empty_names(), [Mistake::new(5, warning)]);
     }
 
     #[test]

@@ -26,9 +26,11 @@ use ticketrail_input::document::Node;
 use self::dependencies::Dependencies;
 pub(crate) use self::line::ChangeLine;
 use self::sagas::Sagas;
-use self::schedules::{ScheduleTable, Schedules};
+pub(crate) use self::schedules::ScheduleTable;
+use self::schedules::Schedules;
 use self::topics::{FoundTopic, Topics};
 use self::workflows::Workflows;
+use crate::empty::{self, Empty};
 use crate::saga_file::SagaFile;
 use crate::settings::rule::{RuleTable, Rules};
 use crate::settings::table::{QueueTable, Table};
@@ -69,6 +71,9 @@ pub(crate) struct File {
     /// A note on each value that is rounded.
     #[serde(skip)]
     pub(crate) rounded: Vec<Mistake>,
+    /// Its empty values that matter.
+    #[serde(skip)]
+    pub(crate) empty: Vec<Empty>,
     /// Whether it is the definition of one saga, and so says nothing of what else should exist.
     #[serde(skip)]
     pub(crate) is_one_saga: bool,
@@ -137,12 +142,14 @@ impl File {
             return Ok(Self {
                 sagas: Some(Sagas(BTreeMap::from([(name, saga)]))),
                 rounded,
+                empty: empty::in_file(&root),
                 is_one_saga: true,
                 ..Self::default()
             });
         }
         let mut file: Self = root.read()?;
         file.rounded = precision::notes(&root);
+        file.empty = empty::in_file(&root);
         file.sagas = Sagas::read(&root)?;
         for (name, table) in &mut file.namespaces {
             if let Some(entry) = root.entry("namespaces").and_then(|all| all.node.entry(name)) {
@@ -184,7 +191,8 @@ pub(crate) struct Topology {
 impl Topology {
     /// Adds the content of a file. Queues without a namespace belong to `own`.
     pub(crate) fn add(&mut self, file: File, own: &str) -> Result<(), String> {
-        let File { queues, dependencies, topics, sagas, schedules, namespaces, rounded: _, is_one_saga: _ } = file;
+        let File { queues, dependencies, topics, sagas, schedules, namespaces, rounded: _, empty: _, is_one_saga: _ } =
+            file;
         self.add_queues(own, queues)?;
         self.add_dependencies(own, dependencies)?;
         self.add_topics(own, topics)?;
@@ -320,6 +328,20 @@ pub(crate) struct There {
     pub(crate) schedules: Vec<ScheduleInfo>,
     /// Queues of older versions that may have unfinished sagas. They are read only for a prune.
     pub(crate) used: BTreeSet<String>,
+}
+
+impl There {
+    /// Whether `empty` stands for a value that the rule of a key has now. `own`: the namespace of the command line.
+    pub(crate) fn has_rule_at(&self, empty: &Empty, own: &str) -> bool {
+        let path: Vec<&str> = empty.path.iter().map(String::as_str).collect();
+        let (namespace, path) = match &path[..] {
+            ["namespaces", name, path @ ..] => (*name, path),
+            path => (own, path),
+        };
+        let ["queues", queue, "keys", key, field] = *path else { return false };
+        namespace == self.namespace.name
+            && compare::keys(self.rules.get(queue).and_then(|rules| rules.get(key))).contains_key(field)
+    }
 }
 
 /// One change.

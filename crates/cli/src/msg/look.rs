@@ -27,6 +27,9 @@ pub(super) struct Peek {
     /// Only messages of this group
     #[arg(long, value_name = "GROUP", help_heading = "Filters (all must match)")]
     group: Option<String>,
+    /// Only messages with this key; '' is the key of messages without a value
+    #[arg(long, value_name = "KEY", help_heading = "Filters (all must match)")]
+    key: Option<String>,
     /// Only messages of this type
     #[arg(long = "type", value_name = "TYPE", help_heading = "Filters (all must match)")]
     message_type: Option<String>,
@@ -101,6 +104,9 @@ impl Peek {
         if let Some(group) = &self.group {
             look = look.group(group);
         }
+        if let Some(key) = &self.key {
+            look = look.key(key);
+        }
         if let Some(message_type) = &self.message_type {
             look = look.message_type(message_type);
         }
@@ -137,7 +143,8 @@ pub(super) async fn peek(client: &Client, args: Peek, format: Format) -> Result<
         let stats = client.admin().describe_queue(queue).await?.stats;
         let others = counts([(stats.delayed, "delayed"), (stats.blocked, "blocked"), (stats.leased, "leased")]);
         if !others.is_empty() {
-            output::say(format!("not shown: {others}; --state any shows all"));
+            let whose = if args.key.is_some() { ", of all keys together" } else { "" };
+            output::say(format!("not shown: {others}{whose}; --state any shows all"));
         }
     }
     Ok(Exit::Ok)

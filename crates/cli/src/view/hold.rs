@@ -2,7 +2,9 @@
 
 use serde::Serialize;
 use ticketrail_client::command_line::key_text;
-use ticketrail_client::{BreakerState, DeliveryLimit, HeldBy, KeyHold, LimitKind, QueueCounters, QueueDetails};
+use ticketrail_client::{
+    BreakerState, DeliveryLimit, HeldBy, KeyHold, KeyHoldReason, LimitKind, QueueCounters, QueueDetails,
+};
 
 use crate::output::timestamp;
 
@@ -141,12 +143,20 @@ pub fn hold_text(hold: &KeyHold) -> String {
 #[derive(Debug, Serialize)]
 pub struct HoldView {
     key: String,
-    /// `paused`, `max_leased`, `rate` or `other`.
+    /// `paused`, `max_leased`, `rate`, `unavailable` or `other`.
     pub reason: &'static str,
     more_at: Option<String>,
 }
 
 impl HoldView {
+    /// Its reason for a table, with the end of a pause or of a worker's hold.
+    pub fn cell(&self) -> String {
+        match &self.more_at {
+            Some(at) if self.reason != KeyHoldReason::Rate.as_str() => format!("{} until {at}", self.reason),
+            Some(_) | None => self.reason.to_owned(),
+        }
+    }
+
     /// The view of a hold.
     pub fn new(hold: &KeyHold) -> Self {
         Self { key: hold.key.clone(), reason: hold.reason.as_str(), more_at: hold.more_at.map(timestamp) }

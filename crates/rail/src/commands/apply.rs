@@ -2,6 +2,8 @@
 //! with it, or writes them to one.
 
 mod draining;
+mod keys;
+mod rules;
 mod validate;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,23 +75,29 @@ pub(crate) async fn apply(args: ApplyArgs, format: Format) -> Result<Exit, Failu
 }
 
 async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<Exit, Failure> {
-    let changes = plan(client, &args.files).await?;
+    let (found, changes) = plan(client, &args.files).await?;
     print(&changes, format)?;
+    for there in &found {
+        rules::check_count(client, there, &changes).await?;
+    }
     validate::all(client, &changes).await?;
     for change in &changes {
         if let Action::PutSaga { file, .. } = &change.action {
             super::saga::advise(file);
             super::saga::advise_of_events(&client.in_namespace(&change.namespace), file).await?;
-            super::saga::advise_of_keys(&client.in_namespace(&change.namespace), file, &changes).await?;
         }
+    }
+    for there in &found {
+        keys::advise(&client.in_namespace(&there.namespace.name), there, &changes).await?;
     }
     if changes.is_empty() || args.dry_run {
         return Ok(Exit::Ok);
     }
     confirm(&args.sure, &question(&changes))?;
     let mut done = 0;
-    for change in &changes {
-        if let Err(error) = make(client, change).await {
+    let all: Vec<&Change> = changes.iter().collect();
+    for batch in rules::batches(client, &all).await? {
+        if let Err(error) = make(client, batch).await {
             let mut failure = Failure::from(error);
             failure.what = format!("{done} of {} changes are made; then: {}", changes.len(), failure.what);
             if done > 0 {
@@ -97,7 +105,7 @@ async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<E
             }
             return Err(failure);
         }
-        done += 1;
+        done += batch.len();
     }
     output::say(format!("{done} changes made"));
     Ok(Exit::Ok)
@@ -106,7 +114,7 @@ async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<E
 /// Exits with 1 if there is a difference, as `diff` does.
 pub(crate) async fn diff(args: DiffArgs, format: Format) -> Result<Exit, Failure> {
     let client = args.connection.client()?;
-    let changes = plan(&client, &args.files).await?;
+    let (_, changes) = plan(&client, &args.files).await?;
     print(&changes, format)?;
     Ok(if changes.is_empty() { Exit::Ok } else { Exit::Failed })
 }
@@ -182,12 +190,15 @@ fn print(changes: &[Change], format: Format) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn plan(client: &Client, files: &Files) -> Result<Vec<Change>, Failure> {
+/// The current state of the files' namespaces, and the changes to make.
+async fn plan(client: &Client, files: &Files) -> Result<(Vec<There>, Vec<Change>), Failure> {
+    let mut empty = Vec::new();
     let mut wanted = Topology::default();
     for file in &files.files {
         let next = "the keys and values are described in https://github.com/ticketrail/ticketrail/blob/main/docs/how-to/queues-from-a-file.md";
         let wrong = |mistake: Mistake| Failure::usage(mistake.in_file(input::name(file)), next);
-        let read = parse(file, &input::text(file)?).map_err(wrong)?;
+        let mut read = parse(file, &input::text(file)?).map_err(wrong)?;
+        empty.extend(read.empty.drain(..).map(|value| (input::name(file), value)));
         if read.is_one_saga && files.prune {
             let what =
                 format!("expected a file with everything to keep for --prune, but {} has one saga", input::name(file));
@@ -217,7 +228,19 @@ async fn plan(client: &Client, files: &Files) -> Result<Vec<Change>, Failure> {
              in the file"
         ));
     }
-    Ok(draining::keep_subscriptions(client, wanted.changes(&found, files.prune)).await?)
+    let is_lifted = |value| found.iter().any(|there| there.has_rule_at(value, client.namespace()));
+    if let Some((file, value)) = empty.iter().find(|(_, value)| is_lifted(value)) {
+        let what = format!("expected a value for {}, which the rule has now, but it is empty", value.path.join("."));
+        return Err(Failure::usage(
+            Mistake::new(value.line, what).in_file(file),
+            "to remove it from the rule, leave the field out",
+        ));
+    }
+    let changes = draining::keep_subscriptions(client, wanted.changes(&found, files.prune)).await?;
+    if !changes.is_empty() {
+        empty.iter().for_each(|(file, value)| output::say(value.warning().in_file(file)));
+    }
+    Ok((found, changes))
 }
 
 /// Parses a file as TOML or YAML, whichever it is: `rail export > shop.yaml` writes TOML. If it is neither, its name says which
@@ -294,7 +317,9 @@ async fn used_by_older_versions(admin: &Admin, definitions: &[DefinitionInfo]) -
     Ok(used)
 }
 
-async fn make(client: &Client, change: &Change) -> Result<(), Error> {
+/// Makes one of the [`rules::batches`].
+async fn make(client: &Client, batch: &[&Change]) -> Result<(), Error> {
+    let Some(change) = batch.first() else { return Ok(()) };
     let admin = client.in_namespace(&change.namespace).admin();
     match &change.action {
         Action::SetNamespace { defaults, auto_create } => {
@@ -303,7 +328,7 @@ async fn make(client: &Client, change: &Change) -> Result<(), Error> {
         Action::CreateQueue { queue, settings } => admin.create_queue_with(queue, settings.clone()).await.map(drop),
         Action::UpdateQueue { queue, settings } => admin.update_queue_with(queue, settings.clone()).await,
         Action::DeleteQueue { queue, .. } => admin.delete_queue(queue).await.map(drop),
-        Action::PutKeyRule { queue, key, rule, .. } => admin.replace_key_rule(queue, key, (*rule).into()).await,
+        Action::PutKeyRule { queue, .. } => admin.replace_key_rules(queue, rules::of(batch)).await,
         Action::PutDependency { dependency, settings, .. } => {
             client.in_namespace(&change.namespace).dependency(dependency).put(settings.clone()).await.map(drop)
         }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use ticketrail_client::{Client, Error, MessageInfo, QueueConfig, QueueDetails, Reason};
+use ticketrail_client::{Client, Error, MessageInfo, Peek, QueueConfig, QueueDetails, Reason};
 
 use super::msg::{Seen, State, looked_at_some, sort_for_sending};
 use crate::connect::{Connection, Scope};
@@ -40,6 +40,9 @@ enum Verb {
         /// Only dead letters with this code, as `rail dlq causes` shows it
         #[arg(long)]
         code: Option<String>,
+        /// Only dead letters with this key; '' is the key of messages without a value
+        #[arg(long, value_name = "KEY")]
+        key: Option<String>,
         /// The state of the dead letters
         #[arg(long, value_enum, default_value_t = State::Any)]
         state: State,
@@ -156,7 +159,7 @@ pub(crate) async fn run(args: DlqArgs, format: Format) -> Result<Exit, Failure> 
                 output::say("no dead letters");
             }
         }
-        Verb::Show { queue, code, state, limit } => show(&client, &queue, code, state, limit, format).await?,
+        Verb::Show { queue, code, key, state, limit } => show(&client, &queue, code, key, state, limit, format).await?,
         Verb::Causes { queue } => causes(&client, &queue, format).await?,
         Verb::Redrive(args) => {
             let Found { name, depth, .. } = find(&client, &args.which.queue).await?;
@@ -281,6 +284,7 @@ async fn show(
     client: &Client,
     queue: &str,
     code: Option<String>,
+    key: Option<String>,
     state: State,
     limit: usize,
     format: Format,
@@ -291,7 +295,9 @@ async fn show(
         code.as_ref().is_none_or(|code| dead.is_some_and(|dead| dead.code == *code))
     };
     let mut seen = match depth {
-        Some(_) => looked_at_some(client, &name, state, |look| look, has_code, limit).await?,
+        Some(_) => {
+            looked_at_some(client, &name, state, |look| key.iter().fold(look, Peek::key), has_code, limit).await?
+        }
         None => Seen { messages: Vec::new(), more: false },
     };
     sort_for_sending(&mut seen.messages, format);

@@ -8,6 +8,7 @@ use ticketrail_client::{Admin, NamespaceDetails, QueueConfig};
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
+use crate::key_advice;
 use crate::output::{self, Card, Format, Row};
 use crate::settings::{self, SETTINGS, SettingsArgs};
 
@@ -117,7 +118,8 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
                 settings::fill(&mut defaults, &found.defaults);
                 makes = auto_create.unwrap_or(found.auto_create);
             }
-            admin.set_namespace_with(&name, defaults, makes).await?;
+            admin.set_namespace_with(&name, defaults.clone(), makes).await?;
+            key_advice::warn_of_defaults(&name, &defaults);
             show(&admin, &name, format).await
         }
         Verb::Show { name } => show(&admin, &name, format).await,

@@ -1,21 +1,22 @@
 //! `rail queue`: creates, shows, changes and purges queues.
 
 mod keys;
+mod purge_key;
 
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use ticketrail_client::{Admin, Error, Pause, QueueConfig, Reason};
+use ticketrail_client::{Admin, Client, Error, Pause, QueueConfig, Reason};
 
 use crate::confirm::{Sure, confirm};
 use crate::connect::{Connection, Scope};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Card, Format};
-use crate::parse;
 use crate::settings::SettingsArgs;
 use crate::view::queue::{QueueCard, QueueLine, dead_letter_queue};
 use crate::view::queue_workers::WorkersView;
+use crate::{key_advice, parse};
 
 #[derive(Debug, Args)]
 pub(crate) struct QueueArgs {
@@ -72,6 +73,10 @@ enum Verb {
     Purge {
         /// The queue
         queue: String,
+        /// Only the messages with this key; '' is the key of messages without a value. Exits with 3 if some stay because they are
+        /// leased or belong to sagas
+        #[arg(long, value_name = "KEY")]
+        key: Option<String>,
         #[command(flatten)]
         sure: Sure,
     },
@@ -126,12 +131,13 @@ impl Card for Gone {
 
 pub(crate) async fn run(args: QueueArgs, format: Format) -> Result<Exit, Failure> {
     let client = args.connection.client()?;
-    let done = carry_out(client.admin(), args.verb, format).await;
+    let done = carry_out(&client, args.verb, format).await;
     client.close().await;
     done
 }
 
-async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Failure> {
+async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, Failure> {
+    let admin = client.admin();
     match verb {
         Verb::Create { queue, settings, if_not_exists } => {
             match admin.create_queue_with(&queue, (*settings).into()).await {
@@ -140,6 +146,7 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
                 }
                 made => {
                     made?;
+                    key_advice::warn_of_queue(&admin, &admin.describe_queue(&queue).await?).await?;
                 }
             }
             changed(&admin, &queue, format).await
@@ -164,7 +171,9 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
             }
             let sets_key_by = crate::settings::has_key_by(&settings);
             admin.update_queue_with(&queue, settings).await?;
-            if sets_key_by && let Some(note) = keys::older_messages(&admin.describe_queue(&queue).await?) {
+            let updated = admin.describe_queue(&queue).await?;
+            key_advice::warn_of_queue(&admin, &updated).await?;
+            if sets_key_by && let Some(note) = keys::older_messages(&updated) {
                 output::say(note);
             }
             changed(&admin, &queue, format).await
@@ -188,7 +197,8 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
             output::card(format, &Gone { queue, messages })?;
             Ok(Exit::Ok)
         }
-        Verb::Purge { queue, sure } => {
+        Verb::Purge { queue, key: Some(key), sure } => purge_key::run(client, queue, key, &sure, format).await,
+        Verb::Purge { queue, key: None, sure } => {
             let stats = admin.describe_queue(&queue).await?.stats;
             let free = stats.depth() - stats.leased;
             warn_of_sagas(&admin, &queue).await?;

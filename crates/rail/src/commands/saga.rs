@@ -20,7 +20,7 @@ use ticketrail_client::saga::Saga;
 
 pub(super) use self::events::advise_of_events;
 pub(super) use self::file::advise;
-pub(super) use self::keys::advise_of_keys;
+pub(super) use self::keys::KeySources;
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};

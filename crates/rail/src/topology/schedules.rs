@@ -118,7 +118,7 @@ impl From<Base64> for String {
 
 impl ScheduleTable {
     /// A schedule of the server.
-    fn of(info: &ScheduleInfo) -> Self {
+    pub(crate) fn of(info: &ScheduleInfo) -> Self {
         let overlap = match info.overlap {
             Overlap::Forbid => Some(OverlapKey::Forbid),
             Overlap::Allow => Some(OverlapKey::Allow),
@@ -225,8 +225,18 @@ impl ScheduleTable {
         [&self.queue, &self.dead_letter_queue, &self.reply_to].into_iter().filter(|queue| !queue.is_empty())
     }
 
+    /// Whether it sends messages to `queue` that have no value for `key_by`.
+    pub(crate) fn lacks_key(&self, queue: &str, key_by: &str) -> bool {
+        let value = match key_by.split_once(':') {
+            Some(("header", name)) => self.headers.get(name),
+            Some((_, name)) => self.tags.get(name),
+            None => Some(&self.group),
+        };
+        self.queue == queue && !key_by.is_empty() && value.is_none_or(String::is_empty)
+    }
+
     /// Whether its runs start sagas of this definition.
-    pub(super) fn starts(&self, definition: &str) -> bool {
+    pub(crate) fn starts(&self, definition: &str) -> bool {
         self.saga == definition
     }
 

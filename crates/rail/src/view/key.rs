@@ -126,7 +126,7 @@ impl Row for KeyLine {
             self.ready.to_string(),
             self.leased.to_string(),
             ms(self.oldest_ready_age_ms),
-            self.hold.as_ref().map_or("", |hold| hold.reason).to_owned(),
+            self.hold.as_ref().map(HoldView::cell).unwrap_or_default(),
             self.weight(),
             self.effective.limits_text(),
             self.rule.as_ref().map(RuleView::names).unwrap_or_default(),

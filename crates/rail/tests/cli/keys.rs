@@ -1,15 +1,18 @@
 //! `rail queue keys` and `rail queue key`, keys in files, and what other commands say of a held key.
 
+mod operations;
+mod warnings;
+
 use serde_json::{Value, json};
 
 use crate::server::{Ran, Server};
 
 /// Runs a line whose words have no spaces. `''` is an empty word.
-fn run(server: &Server, line: &str) -> Ran {
+pub(crate) fn run(server: &Server, line: &str) -> Ran {
     server.rail(&line.split(' ').map(|word| if word == "''" { "" } else { word }).collect::<Vec<_>>())
 }
 
-fn json(server: &Server, line: &str) -> Value {
+pub(crate) fn json(server: &Server, line: &str) -> Value {
     run(server, &format!("-o json {line}")).ends(0).json()
 }
 
@@ -139,7 +142,7 @@ async fn released_types_show_a_queue_with_keys_and_leave_its_keys_alone() -> any
     Ok(())
 }
 
-fn with_file(server: &Server, line: &str, file: &str) -> Ran {
+pub(crate) fn with_file(server: &Server, line: &str, file: &str) -> Ran {
     server.rail_with(&line.split(' ').chain(["-f", "-"]).collect::<Vec<_>>(), file)
 }
 
@@ -204,7 +207,9 @@ fn a_step_has_a_key_where_its_queue_has_key_by() {
     server.rail_with(&["saga", "apply", "-", "--dry-run"], &format!("{{saga: order, {saga}}}")).ends(0).says(warning);
     let sagas = format!("sagas: {{order: {{{saga}}}}}\n");
     with_file(&server, "apply --dry-run", &sagas).ends(0).says(warning);
-    let applied = with_file(&server, "apply --yes", &format!("{sagas}queues: {{labels: {{key_by: group}}}}")).ends(0);
+    let applied =
+        with_file(&server, "apply --yes", &format!("{sagas}queues: {{labels: {{key_by: group, key_max_depth: 100}}}}"))
+            .ends(0);
     assert!(!applied.stderr.contains("warning"), "{}", applied.stderr);
     prints(&server, "saga graph order", "queue labels, key input.seller");
     prints(&server, "export", "key = \"input.seller\"");

@@ -6,6 +6,7 @@ mod backups;
 mod copies;
 mod curl;
 mod dependencies;
+mod empty_values;
 mod files;
 mod find;
 mod keys;

@@ -1,6 +1,6 @@
 //! `rail apply`, `diff` and `export` with sagas and schedules.
 
-mod round_trip;
+pub(crate) mod round_trip;
 
 use serde_json::Value;
 

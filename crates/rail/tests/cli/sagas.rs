@@ -200,3 +200,15 @@ fn a_change_says_what_has_happened() {
     assert_eq!((&cancelled["never_started"], &cancelled["repeat"]), (&false.into(), &true.into()));
     server.rail(&["saga", "start", "order", "o-1\n2", "espresso"]).ends(2).says("no control characters");
 }
+
+#[test]
+fn a_saga_that_fails_as_it_starts_is_not_called_cancelled() {
+    let server = Server::start(&[]);
+    let steps = "[{name: a, queue: a, when: input.total > 100}, {name: b, queue: b, when: steps.a.output.risk == 1}]";
+    server.rail_with(&["saga", "apply", "-"], &format!("{{saga: order, deadline: 1h, steps: {steps}}}")).ends(0);
+    let start = |id| server.rail(&["saga", "start", "order", id, r#"{"total":5}"#, "-o", "json"]).ends(5);
+    let failed = start("o-1").says("was undone at once").json();
+    assert_eq!((&failed["done"], &failed["never_started"]), (&"started".into(), &false.into()));
+    server.rail(&["saga", "cancel", "order", "o-2", "--reason", "early"]).ends(0);
+    assert_eq!(start("o-2").json()["never_started"], true);
+}

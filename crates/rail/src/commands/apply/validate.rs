@@ -2,6 +2,7 @@
 
 use ticketrail_client::{Client, Code, Error, Plan, Refusal};
 
+use super::rules;
 use crate::exit::Failure;
 use crate::output;
 use crate::topology::dependencies::without_new_ones;
@@ -50,15 +51,20 @@ type Refused<'a> = Vec<(&'a Change, Refusal)>;
 
 /// Checks the changes of one namespace, each as if those before it were made. `None`: the server cannot.
 async fn together<'a>(client: &Client, changes: &[&'a Change]) -> Result<Option<Refused<'a>>, Error> {
-    if changes.len() > TOGETHER {
+    // The refusal of a batch does not say which of its rules is wrong, so they go alone while they fit.
+    let batches = match changes.len() {
+        ..=TOGETHER => changes.chunks(1).collect(),
+        _ => rules::batches(client, changes).await?,
+    };
+    if batches.len() > TOGETHER {
         return Ok(None);
     }
-    let add = |plan: Plan, change: &&Change| match change.action.clone() {
+    let add = |plan: Plan, batch: &&[&Change]| match batch[0].action.clone() {
         Action::SetNamespace { defaults, auto_create } => plan.set_namespace_with(defaults, auto_create),
         Action::CreateQueue { queue, settings } => plan.create_queue_with(queue, settings),
         Action::UpdateQueue { queue, settings } => plan.update_queue_with(queue, settings),
         Action::DeleteQueue { queue, .. } => plan.delete_queue(queue),
-        Action::PutKeyRule { queue, key, rule, .. } => plan.replace_key_rule(queue, key, rule.into()),
+        Action::PutKeyRule { queue, .. } => plan.replace_key_rules(queue, rules::of(batch)),
         Action::PutDependency { dependency, settings, .. } => plan.put_dependency(dependency, settings),
         Action::SetTopic { topic, dedup_window, .. } => plan.create_topic(topic, dedup_window),
         Action::SetRetention { topic, retention } => plan.set_retention(topic, Some(retention)),
@@ -71,12 +77,22 @@ async fn together<'a>(client: &Client, changes: &[&'a Change]) -> Result<Option<
     };
     // A server of 0.2.0 takes a change of a saga or a schedule for one without a request.
     let is_unknown = |(_, why): &(usize, Refusal)| why.metadata.get("field").is_some_and(|field| field == "request");
-    match client.admin().validate().plan(changes.iter().fold(Plan::default(), add)).await {
+    match client.admin().validate().plan(batches.iter().fold(Plan::default(), add)).await {
         Ok(refused) if refused.iter().any(is_unknown) => Ok(None),
-        Ok(refused) => Ok(Some(refused.into_iter().filter_map(|(at, why)| Some((*changes.get(at)?, why))).collect())),
+        Ok(refused) => {
+            Ok(Some(refused.into_iter().filter_map(|(at, why)| Some(blame(batches.get(at)?, why))).collect()))
+        }
         Err(Error::Refused(refusal)) if refusal.code == Code::Unimplemented => Ok(None),
         Err(error) => Err(error),
     }
+}
+
+/// The first change of a refused batch, and why it is refused.
+fn blame<'a>(batch: &[&'a Change], mut why: Refusal) -> (&'a Change, Refusal) {
+    if let [_, .., last] = batch {
+        why.text = format!("in the rules from here to {}: {}", last.target(), why.text);
+    }
+    (batch[0], why)
 }
 
 /// Checks what a server of 0.1.0 can check.

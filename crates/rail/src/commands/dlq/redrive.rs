@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
-use ticketrail_client::command_line::command_in;
+use ticketrail_client::command_line::{command_in, key_text};
 use ticketrail_client::{DeadLetterReason, DeadLetters, Redrive, RedriveCall, RedriveCount, RedriveState};
 use tokio::time::sleep;
 
@@ -35,6 +35,9 @@ pub(super) struct Which {
     /// Only messages of this group
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     group: Option<String>,
+    /// Only messages with this key; '' is the key of messages without a value
+    #[arg(long, value_name = "KEY")]
+    key: Option<String>,
     /// Only messages that have been dead letters for at least this long
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     older_than: Option<Duration>,
@@ -132,6 +135,9 @@ impl Which {
         if let Some(group) = &self.group {
             call = call.group(group);
         }
+        if let Some(key) = &self.key {
+            call = call.key(key);
+        }
         if let Some(age) = self.older_than {
             call = call.until(now.checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH));
         }
@@ -169,8 +175,9 @@ impl Which {
             0 => String::new(),
             _ => format!(" ({} stay)", StayedView::new(&count.stayed)),
         };
+        let of_key = self.key.as_ref().map(|key| format!(" with the key {}", key_text(key))).unwrap_or_default();
         let Some(call) = call.filter(|_| messages > 0) else {
-            let what = format!("no dead letters in {} to {verb}{stay}", dead.name());
+            let what = format!("no dead letters in {}{of_key} to {verb}{stay}", dead.name());
             let causes = command_in(namespace, "dlq causes", &[dead.name()], "");
             let next = match count.stayed.queue_missing {
                 0 => format!("list them with `{causes}`"),
@@ -178,7 +185,7 @@ impl Which {
             };
             return Err(Failure::new(Exit::NotFound, what, next));
         };
-        confirm(&self.sure, &format!("{verb} {messages} dead letters of {}?{stay}", self.queue))?;
+        confirm(&self.sure, &format!("{verb} {messages} dead letters of {}{of_key}?{stay}", self.queue))?;
         // Exactly the messages that were counted.
         let number = call.last_sequence(count.last_sequence).await?;
         if !self.detach {

@@ -1,15 +1,16 @@
 //! `rail queue keys` and `rail queue key`: the keys of a queue, and their rules.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 use ticketrail_client::command_line::{command_in, key_text};
-use ticketrail_client::{Admin, Error, KeyInfo, ListKeys, QueueDetails};
+use ticketrail_client::{Admin, Error, KeyHoldReason, KeyInfo, ListKeys, QueueDetails};
 
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Format};
 use crate::settings::rule::RuleTable;
 use crate::view::key::KeyLine;
+use crate::{key_advice, parse};
 
 /// The most keys in a page, and so in a list of the largest.
 const PAGE: u32 = 1_000;
@@ -45,10 +46,16 @@ pub(super) enum Verb {
         rule: RuleTable,
     },
     /// Stop the delivery of a key's messages; producers can still enqueue
-    Pause(Which),
-    /// Resume the delivery of a key's messages
+    Pause {
+        #[command(flatten)]
+        which: Which,
+        /// Resume after this long; this replaces an earlier pause
+        #[arg(long, value_parser = pause_time, value_name = "DURATION")]
+        r#for: Option<Duration>,
+    },
+    /// Resume the delivery of a key's messages: end its pause, and a worker's hold
     Resume(Which),
-    /// Delete the rule of a key, which also ends its pause
+    /// Delete the rule of a key, which also ends its pause and a worker's hold
     Unset(Which),
 }
 
@@ -58,6 +65,15 @@ pub(super) struct Which {
     queue: String,
     /// The key; '' is the key of messages without a value. Put -- before one that begins with a dash
     key: String,
+}
+
+fn pause_time(text: &str) -> Result<Duration, String> {
+    match parse::duration(text)? {
+        Duration::ZERO => {
+            Err("expected a time above zero; without --for, the pause lasts until you resume the key".to_owned())
+        }
+        time => Ok(time),
+    }
 }
 
 pub(super) async fn list(admin: &Admin, args: List, format: Format) -> Result<Exit, Failure> {
@@ -147,7 +163,7 @@ async fn largest(call: ListKeys, limit: u32) -> Result<Shown, Failure> {
 }
 
 pub(super) async fn change(admin: &Admin, verb: Verb, format: Format) -> Result<Exit, Failure> {
-    let (Verb::Set { which, .. } | Verb::Pause(which) | Verb::Resume(which) | Verb::Unset(which)) = &verb;
+    let (Verb::Set { which, .. } | Verb::Pause { which, .. } | Verb::Resume(which) | Verb::Unset(which)) = &verb;
     let Which { queue, key } = which;
     match &verb {
         Verb::Set { rule, replace: true, .. } => admin.replace_key_rule(queue, key, (*rule).into()).await?,
@@ -155,23 +171,30 @@ pub(super) async fn change(admin: &Admin, verb: Verb, format: Format) -> Result<
             return Err(Failure::usage("expected a weight or a limit to set, but none is given", "see --help"));
         }
         Verb::Set { rule, .. } => admin.put_key_rule(queue, key, (*rule).into()).await?,
-        Verb::Pause(_) => admin.pause_key(queue, key).await?,
+        Verb::Pause { r#for: Some(time), .. } => admin.pause_key_for(queue, key, *time).await?,
+        Verb::Pause { r#for: None, .. } => admin.pause_key(queue, key).await?,
         Verb::Resume(_) => admin.resume_key(queue, key).await?,
         Verb::Unset(_) => {
-            let was_paused = admin.key(queue, key).await?.effective.paused == Some(true);
-            if !admin.delete_key_rule(queue, key).await? {
+            let hold = admin.key(queue, key).await?.hold.map(|hold| hold.reason);
+            let had_rule = admin.delete_key_rule(queue, key).await?;
+            if let Some(reason @ (KeyHoldReason::Paused | KeyHoldReason::Unavailable)) = hold {
+                output::say(format!(
+                    "key {} of {queue} was {}, and is delivered again",
+                    key_text(key),
+                    reason.as_str()
+                ));
+            } else if !had_rule {
                 output::say(format!("key {} of {queue} had no rule", key_text(key)));
-            } else if was_paused {
-                output::say(format!("key {} of {queue} was paused, and is delivered again", key_text(key)));
             }
         }
     }
-    let key = admin.key(queue, key).await?;
-    output::card(format, &KeyLine::new(key, cluster_time(&admin.describe_queue(queue).await?)))?;
+    let (key, queue) = (admin.key(queue, key).await?, admin.describe_queue(queue).await?);
+    key_advice::warn_of_leftovers(admin, &queue).await?;
+    output::card(format, &KeyLine::new(key, cluster_time(&queue)))?;
     Ok(Exit::Ok)
 }
 
 /// The time at which the cluster described a queue, if a message was ready. This machine's clock may differ from it.
-fn cluster_time(queue: &QueueDetails) -> Option<SystemTime> {
+pub(super) fn cluster_time(queue: &QueueDetails) -> Option<SystemTime> {
     queue.stats.oldest_ready_at?.checked_add(queue.stats.oldest_ready_age?)
 }

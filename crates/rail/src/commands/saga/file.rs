@@ -23,7 +23,7 @@ pub(super) async fn apply(client: &Client, files: &[PathBuf], dry_run: bool, for
         check(client, file).await?;
         advise(file);
         super::advise_of_events(client, file).await?;
-        super::advise_of_keys(client, file, &[]).await?;
+        super::keys::advise_of_keys(client, file).await?;
         match name_missing(client, file).await {
             // A token for some names cannot list all.
             Err(error) if error.reason() == Some(&Reason::PermissionDenied) => {}
@@ -67,9 +67,6 @@ async fn check(client: &Client, file: &SagaFile) -> Result<(), Failure> {
 
 /// Names what is allowed in a definition, but is hardly ever meant.
 pub(in crate::commands) fn advise(file: &SagaFile) {
-    for empty in file.empty_names() {
-        output::say(empty.in_file(&file.origin));
-    }
     let steps = saga_graph::steps(&file.definition);
     let later = saga_graph::from_pivot_on(&steps);
     let is_last = |name: &String| !steps.iter().any(|step| step.after.contains(name));
@@ -127,7 +124,7 @@ fn read(path: &Path) -> Result<SagaFile, Failure> {
     let wrong = |mistake: Mistake| Failure::usage(mistake.in_file(path.display()), HELP);
     let mut file = SagaFile::parse(&input::text(path)?).map_err(wrong)?;
     file.origin = path.display().to_string();
-    for note in file.rounded() {
+    for note in file.rounded().into_iter().chain(file.empty_names()) {
         output::say(note.in_file(&file.origin));
     }
     Ok(file)

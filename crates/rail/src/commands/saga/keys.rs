@@ -1,57 +1,113 @@
-//! Steps whose `key` would have no effect.
+//! Steps and undos whose messages would not get the key that is meant.
+
+use std::collections::BTreeMap;
 
 use ticketrail_client::command_line::command_in;
-use ticketrail_client::{Client, Error, Reason};
+use ticketrail_client::{Client, Error, QueueConfig, Reason};
 
+use crate::key_advice::KEY_OPERATIONS_FORMAT;
 use crate::output;
 use crate::saga_file::SagaFile;
-use crate::saga_file::table::SagaTable;
+use crate::saga_file::table::{SagaTable, StepTable};
 use crate::settings::has_key_by;
-use crate::topology::{Action, Change};
 
-/// Warns of each step with a `key` whose queue has no `key_by` once the `planned` changes are made.
-pub(in crate::commands) async fn advise_of_keys(
-    client: &Client,
-    file: &SagaFile,
-    planned: &[Change],
-) -> Result<(), Error> {
-    let table = SagaTable::of(&file.definition);
-    let steps: Vec<_> = table.all_steps().filter(|step| !step.key.is_empty()).collect();
-    for step in steps {
-        match will_have_key_by(client, &step.queue, planned).await {
-            Ok(true) => {}
-            Ok(false) => output::say(format!(
-                "{}: warning: the key of step {} is ignored, because queue {} has no key_by; set it in the queue's file, or with `{}`",
-                file.origin,
-                step.name,
-                step.queue,
-                command_in(client.namespace(), "queue update", &[&step.queue], "--key-by header:NAME")
-            )),
-            Err(error) if error.reason() == Some(&Reason::PermissionDenied) => {}
-            Err(error) => return Err(error),
+/// Where the queues of a namespace find their keys.
+pub(in crate::commands) struct KeySources {
+    namespace: String,
+    /// The `key_by` of each queue; empty: it has none. `None`: the caller may not see it.
+    queues: BTreeMap<String, Option<String>>,
+    /// The same for a queue that a saga creates.
+    inherited: Option<String>,
+    /// Whether the namespace has a `key_by` that such a queue does not get.
+    is_lost: bool,
+}
+
+/// Warns of a definition that is stored by itself.
+pub(super) async fn advise_of_keys(client: &Client, file: &SagaFile) -> Result<(), Error> {
+    let (admin, table) = (client.admin(), SagaTable::of(&file.definition));
+    let defaults = visible(admin.describe_namespace(client.namespace()).await)?.map(|namespace| namespace.defaults);
+    let mut sources = KeySources::new(client, defaults.as_ref()).await?;
+    for queue in table.step_queues() {
+        match admin.describe_queue(queue).await {
+            Err(error) if error.reason() == Some(&Reason::QueueNotFound) => {}
+            found => sources.add(queue, visible(found)?.as_ref().map(|queue| &queue.settings)),
         }
     }
+    sources.warn(&file.origin, &table);
     Ok(())
 }
 
-async fn will_have_key_by(client: &Client, name: &str, planned: &[Change]) -> Result<bool, Error> {
-    let mut by_default = None;
-    for change in planned.iter().filter(|change| change.namespace == client.namespace()) {
-        if let Action::SetNamespace { defaults, .. } = &change.action {
-            by_default = Some(has_key_by(defaults));
-        } else if let Action::CreateQueue { queue, settings } | Action::UpdateQueue { queue, settings } = &change.action
-            && queue == name
-            && settings.key_by.is_some()
-        {
-            return Ok(has_key_by(settings));
+/// `None`: the caller's token is for other names.
+fn visible<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
+    match read {
+        Err(error) if error.reason() == Some(&Reason::PermissionDenied) => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+fn key_by(settings: &QueueConfig) -> String {
+    settings.key_by.clone().unwrap_or_default()
+}
+
+impl KeySources {
+    /// Those of the client's namespace with these defaults, and no queues yet.
+    pub(in crate::commands) async fn new(client: &Client, defaults: Option<&QueueConfig>) -> Result<Self, Error> {
+        let is_lost = defaults.is_some_and(has_key_by) && !client.admin().has_format(KEY_OPERATIONS_FORMAT).await?;
+        let inherited = if is_lost { Some(String::new()) } else { defaults.map(key_by) };
+        Ok(Self { namespace: client.namespace().to_owned(), queues: BTreeMap::new(), inherited, is_lost })
+    }
+
+    pub(in crate::commands) fn add(&mut self, queue: &str, settings: Option<&QueueConfig>) {
+        self.queues.insert(queue.to_owned(), settings.map(key_by));
+    }
+
+    /// The `key_by` that the message of a step finds in this queue.
+    pub(in crate::commands) fn of(&self, queue: &str) -> Option<&str> {
+        self.queues.get(queue).unwrap_or(&self.inherited).as_deref()
+    }
+
+    /// Warns of each step and undo of a definition, which is called `origin`.
+    pub(in crate::commands) fn warn(&self, origin: &str, saga: &SagaTable) {
+        for step in saga.all_steps() {
+            for (work, queue) in [("step", &step.queue), ("the undo of step", &step.undo)] {
+                if let Some(problem) = self.problem(step, &format!("{work} {}", step.name), queue) {
+                    output::say(format!("{origin}: warning: {problem}"));
+                }
+            }
         }
     }
-    let admin = client.admin();
-    match admin.describe_queue(name).await {
-        Err(error) if error.reason() == Some(&Reason::QueueNotFound) => match by_default {
-            Some(by_default) => Ok(by_default),
-            None => Ok(has_key_by(&admin.describe_namespace(client.namespace()).await?.defaults)),
-        },
-        queue => Ok(has_key_by(&queue?.settings)),
+
+    /// What is wrong with the key of `work`, which is the step or its undo, in its queue.
+    fn problem(&self, step: &StepTable, work: &str, queue: &str) -> Option<String> {
+        let source = self.of(queue).filter(|_| !queue.is_empty())?;
+        if !source.is_empty() {
+            return (step.key.is_empty() && !source.starts_with("header:")).then(|| {
+                format!(
+                    "all messages of {work} share the empty key, because queue {queue} has key_by {source}, and a saga's messages \
+                     have no tags and no group; give the step a `key`"
+                )
+            });
+        }
+        let exists = self.queues.contains_key(queue);
+        let has_key = !step.key.is_empty()
+            || !step.queue.is_empty() && self.of(&step.queue).is_some_and(|source| !source.is_empty());
+        let why = if self.is_lost && !exists {
+            format!(
+                ": before format {KEY_OPERATIONS_FORMAT}, a queue that a saga creates does not inherit that of its namespace"
+            )
+        } else if has_key {
+            String::new()
+        } else {
+            return None;
+        };
+        let set = command_in(
+            &self.namespace,
+            if exists { "queue update" } else { "queue create" },
+            &[queue],
+            "--key-by header:NAME",
+        );
+        Some(format!(
+            "the key of {work} is ignored, because queue {queue} has no key_by{why}; set it in the queue's file, or with `{set}`"
+        ))
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 use ticketrail_client::Client;
 use ticketrail_client::command_line::{command, in_namespace};
-use ticketrail_client::saga::{Phase, Saga};
+use ticketrail_client::saga::{Phase, Saga, SagaEvent};
 
 use super::Which;
 use crate::exit::{Exit, Failure};
@@ -68,8 +68,9 @@ pub(super) async fn run(client: &Client, args: Start, format: Format) -> Result<
         call = call.priority(priority);
     }
     let started = call.await?;
-    let never_started = !started.already_started && started.phase == Phase::Compensated;
     let (id, sagas) = (which.id.clone(), which.of(client));
+    let has_ended = !started.already_started && started.phase == Phase::Compensated;
+    let never_started = has_ended && !has_run(&sagas, &id).await;
     let verb = format!("saga show{}", in_namespace(client.namespace()));
     let show = command(&verb, &[&which.definition, &id], if which.shadow { "--shadow" } else { "" });
     let changed = which.changed(if never_started { Done::Nothing } else { Done::Started }).in_phase(started.phase);
@@ -79,6 +80,10 @@ pub(super) async fn run(client: &Client, args: Start, format: Format) -> Result<
         return wait_for_end(&sagas, changed, time, &show, format).await;
     }
     output::card(format, &changed)?;
+    if is_undone && !never_started && !started.already_started {
+        output::say(format!("{id} has started, and was undone at once: `{show}` says why"));
+        return Ok(Exit::Conflict);
+    }
     if is_undone {
         output::say(format!(
             "nothing runs: {id} was cancelled or has failed, and stays so; use another id to start a new saga"
@@ -86,6 +91,22 @@ pub(super) async fn run(client: &Client, args: Start, format: Format) -> Result<
         return Ok(Exit::Conflict);
     }
     Ok(Exit::Ok)
+}
+
+/// Whether the timeline shows that a saga has started. The reply to a start is the same for one that was cancelled beforehand and one
+/// that has failed at once.
+async fn has_run(sagas: &Saga, id: &str) -> bool {
+    // A timeline keeps only its last events, so `started` may be gone.
+    let is_of_a_run = |event: &SagaEvent| event.event_type == "started" || !event.step.is_empty();
+    match sagas.get(id).await {
+        Ok(saga) => saga.events.iter().any(is_of_a_run),
+        Err(error) => {
+            output::say(format!(
+                "warning: {id} may also have started and failed at once; its timeline cannot be read: {error}"
+            ));
+            false
+        }
+    }
 }
 
 /// Waits for the end of a saga that has started. Only one that completes is a success.

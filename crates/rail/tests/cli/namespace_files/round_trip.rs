@@ -26,8 +26,10 @@ const NOT_IN_FILES: &[&str] = &[
     "CreateTopicRequest.remove_retention",
     "SubscribeRequest.from",
     "PutKeyRuleRequest.replace",
+    "PutKeyRuleRequest.more",
     // A file never changes a pause.
     "KeyRule.paused",
+    "PutKeyRuleRequest.pause_for",
     // A schedule refuses them, or they have no effect in one.
     "NewMessage.delay",
     "NewMessage.available_at",
@@ -120,8 +122,10 @@ fn with_file(server: &Server, line: &str, text: &str) -> Ran {
     server.rail(&line.split(' ').chain(["-f", path.to_str().expect("UTF-8")]).collect::<Vec<_>>())
 }
 
-fn call(server: &Server, namespace: &str, method: &str, mut request: Value) -> Value {
-    request["namespace"] = namespace.into();
+pub(crate) fn call(server: &Server, namespace: &str, method: &str, mut request: Value) -> Value {
+    if !namespace.is_empty() {
+        request["namespace"] = namespace.into();
+    }
     let (address, body) = (server.http(), request.to_string());
     let mut stream = TcpStream::connect(&address).expect("connected");
     let head = format!(
