@@ -59,7 +59,7 @@ final class HandlerThreads {
     /** The keeper calls this several times a second. */
     void tick() {
         if (virtual != null) {
-            virtual.wakeCarrier();
+            virtual.tick();
         }
     }
 
@@ -67,6 +67,8 @@ final class HandlerThreads {
     void close() {
         if (reused != null) {
             reused.shutdown();
+        } else if (virtual != null) {
+            virtual.close();
         }
     }
 }

@@ -17,11 +17,17 @@ import org.jspecify.annotations.Nullable;
 final class VirtualThreads implements Executor {
     /** The limit of {@link ForkJoinPool}. */
     private static final int MOST_CARRIERS = 32_767;
+    /** Carriers for handlers that have not begun. With one for each, a batch of quick handlers would wake hundreds. */
+    private static final int SPARE_CARRIERS = 2;
 
     private final ThreadFactory threads;
     private final ForkJoinPool scheduler;
     private final Method setParallelism;
     private final AtomicInteger running = new AtomicInteger();
+    private final AtomicInteger queued = new AtomicInteger();
+    /** What this worker has added to the scheduler's parallelism. It grows at once, and shrinks at a tick. */
+    private volatile int added;
+    private volatile boolean isClosed;
     private Thread probe;
 
     private VirtualThreads(String prefix) throws ReflectiveOperationException {
@@ -34,7 +40,7 @@ final class VirtualThreads implements Executor {
         // After this, the scheduler has a carrier.
         probe = startProbe();
         scheduler = scheduler();
-        addCarriers(0);
+        resize();
     }
 
     /** Null if this JVM has no virtual threads, or cannot promise each of them a carrier. */
@@ -67,29 +73,51 @@ final class VirtualThreads implements Executor {
 
     @Override
     public void execute(Runnable handler) {
-        int added = addCarriers(1);
-        running.incrementAndGet();
-        threads.newThread(() -> {
-            try {
-                handler.run();
-            } finally {
-                running.decrementAndGet();
-                addCarriers(-added);
-            }
-        }).start();
+        queued.incrementAndGet();
+        grow();
+        threads.newThread(() -> run(handler)).start();
     }
 
-    /** Returns how many it has added. The lock is also that of other workers, and of the SDK in other class loaders. */
-    private int addCarriers(int count) {
+    private void run(Runnable handler) {
+        running.incrementAndGet();
+        queued.decrementAndGet();
+        try {
+            if (grow()) {
+                // A larger scheduler starts a carrier only for a new task.
+                startProbe();
+            }
+            handler.run();
+        } finally {
+            running.decrementAndGet();
+            if (isClosed) {
+                resize();
+            }
+        }
+    }
+
+    private int needed() {
+        return Math.min(queued.get(), SPARE_CARRIERS) + running.get();
+    }
+
+    private boolean grow() {
+        boolean isShort = needed() > added;
+        if (isShort) {
+            resize();
+        }
+        return isShort;
+    }
+
+    /** The lock is also that of other workers, and of the SDK in other class loaders. */
+    private void resize() {
         synchronized (scheduler) {
             int before = scheduler.getParallelism();
-            int after = Math.max(1, Math.min(before + count, MOST_CARRIERS));
+            int after = Math.max(1, Math.min(before - added + needed(), MOST_CARRIERS));
             try {
                 setParallelism.invoke(scheduler, after);
             } catch (ReflectiveOperationException error) {
                 throw new IllegalStateException("expected to resize the scheduler of virtual threads, but it refused", error);
             }
-            return after - before;
+            added += after - before;
         }
     }
 
@@ -97,8 +125,9 @@ final class VirtualThreads implements Executor {
      * The scheduler expects busy carriers to come back soon, so it can leave a thread queued behind one that blocks. A new task wakes
      * an idle carrier, but only if its own queue was empty. Which queue that is depends on the thread that submits it.
      */
-    void wakeCarrier() {
-        if (running.get() == 0) {
+    void tick() {
+        resize();
+        if (needed() == 0) {
             return;
         }
         if (probe.isAlive()) {
@@ -106,6 +135,12 @@ final class VirtualThreads implements Executor {
         } else {
             probe = startProbe();
         }
+    }
+
+    /** There may be no more ticks, so each handler that still runs gives its own carrier back. */
+    void close() {
+        isClosed = true;
+        resize();
     }
 
     private Thread startProbe() {
