@@ -48,7 +48,7 @@ type Start struct {
 type Started struct {
 	// AlreadyStarted reports that it had started before, so that nothing has changed.
 	AlreadyStarted bool
-	// Phase is [Compensated] if the saga was cancelled before it could start.
+	// Phase is [Compensated] if the saga was cancelled before it could start, or has failed at once.
 	Phase Phase
 }
 

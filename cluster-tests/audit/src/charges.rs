@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::bail;
 use ticketrail_core::command::{Command, DependencyRef, QueueRef};
-use ticketrail_core::query::{BreakerState, Filter, MessageState, Stats};
+use ticketrail_core::query::{BreakerState, Filter, KeyInfo, KeySelection, MessageState, Stats};
 use ticketrail_core::{Answer, MemView, Query, View, answer, limits};
 use ticketrail_storage::log::RaftLog;
 
@@ -46,9 +46,14 @@ pub type Counts = Vec<(&'static str, u64)>;
 
 /// Judges each entry of a whole log up to `last`. Adds a text for each breach.
 pub fn judge_log(log: &impl RaftLog, last: u64, breaches: &mut Vec<String>) -> anyhow::Result<Counts> {
-    let mut limits = Limits::default();
-    walk(&mut MemView::new(), log, 0, last, |step| limits.look(&step, breaches))?;
-    Ok(vec![(BREAKER_OPENED, limits.opened), ("entries with all slots in use", limits.full)])
+    let (mut limits, mut keys) = (Limits::default(), HeldKeys::default());
+    walk(&mut MemView::new(), log, 0, last, |step| {
+        limits.look(&step, breaches).and_then(|()| keys.look(&step, breaches))
+    })?;
+    let mut counts = vec![(BREAKER_OPENED, limits.opened), ("entries with all slots in use", limits.full)];
+    // Only the simulation gives the queue keys.
+    counts.extend((keys.entries > 0).then_some(("entries with a held key", keys.entries)));
+    Ok(counts)
 }
 
 /// Judges the state in the end. Adds a text for each breach.
@@ -112,6 +117,36 @@ impl Limits {
         self.open = is_open.then_some(found.leased);
         self.opened = found.breaker.opened;
         self.full += u64::from(found.leased == MAX_LEASED);
+        Ok(())
+    }
+}
+
+/// The keys of the first queue that are held or paused until a time, from one entry to the next.
+#[derive(Default)]
+struct HeldKeys {
+    /// That time, and their leases after the last entry.
+    held: BTreeMap<String, (u64, u64)>,
+    /// After how many entries there was such a key.
+    entries: u64,
+}
+
+impl HeldKeys {
+    fn look(&mut self, step: &Step<'_>, breaches: &mut Vec<String>) -> anyhow::Result<()> {
+        let queue = QueueRef { namespace: NAMESPACE.to_owned(), name: QUEUES[0].to_owned() };
+        let query = Query::Keys { queue, which: KeySelection::ByDepth, limit: limits::PAGE };
+        let Answer::Keys(Some(page)) = answer(step.view, &query)? else { return Ok(()) };
+        let Answer::Clock(clock) = answer(step.view, &Query::Clock)? else { bail!("expected the clocks") };
+        let held = |key: KeyInfo| Some((key.key, (key.hold?.more_at?.0, key.leased)));
+        let before = std::mem::replace(&mut self.held, page.keys.into_iter().filter_map(held).collect());
+        for (key, (until, leased)) in before.into_iter().filter(|(_, (until, _))| clock.cluster.0 < *until) {
+            let after = self.held.get(&key);
+            if after.is_none_or(|(_, now_leased)| *now_leased > leased) {
+                let at = step.at.index;
+                breaches
+                    .push(format!("expected {key} to get no lease before {until}, but entry {at} leaves {after:?}"));
+            }
+        }
+        self.entries += u64::from(!self.held.is_empty());
         Ok(())
     }
 }

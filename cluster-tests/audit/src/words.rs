@@ -76,6 +76,9 @@ pub fn command(command: &Command) -> anyhow::Result<format::Command> {
         Command::UpdateQueue(update) => {
             format::Command::Update { q: queue(update.queue.as_ref()), set: settings(update.settings.as_ref())? }
         }
+        Command::PutKeyRule(put) if put.pause_for_ms != 0 || !put.more.is_empty() => {
+            bail!("expected one rule without a time, which a history records, but got {put:?}")
+        }
         Command::PutKeyRule(put) => {
             let command::KeyRule { weight, max_leased, rate_milli: rate, burst, max_depth, paused } = put.rule;
             let rule = KeyRule { weight, max_leased, rate, burst, max_depth, paused };

@@ -162,6 +162,8 @@ pub struct Model {
     /// Whether a queue's rate for keys has changed after a purge met a key without its full credit. What that key has saved
     /// depends on which tick has swept its messages, and the log does not tell.
     credit_in_doubt: bool,
+    /// Whether an update of a queue reviews its held keys.
+    reviews_keys: bool,
     /// Queues that this request has looked at.
     touched: Vec<u64>,
     /// Queues made by a commit that is all or nothing, while it is carried out; `None`: none is.
@@ -306,6 +308,7 @@ impl Model {
             Command::Nothing => Ok(Applied::Nothing),
             Command::Note => Ok(Applied::Noted),
             Command::Format { f } => {
+                self.reviews_keys |= *f >= 12;
                 if *f >= 4 {
                     self.busy_rates_after.get_or_insert(self.clock.cluster);
                 }

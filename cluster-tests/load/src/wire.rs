@@ -205,6 +205,8 @@ pub(crate) fn delivery(delivery: v1::Delivery, several: bool) -> Result<(Deliver
         saga: _,
         limited: _,
         own_limits_only: _,
+        lease_counted: _,
+        holds_key: _,
         progress: _,
         first_enqueued_at: _,
     } = delivery;

@@ -2,7 +2,7 @@
 //! letters are redriven, and a singleton keeps a journal. The parts:
 //!
 //! - [`gateway`]: what it did, and when it answers; `worker`: sends it the charges;
-//! - `operator`: opens and closes the breaker, and redrives dead letters;
+//! - `operator`: opens and closes the breaker, pauses keys, and redrives dead letters;
 //! - `journal`: the holders of the singleton, and what they wrote.
 //!
 //! What must hold is in [`ticketrail_audit::charges`].
@@ -41,7 +41,7 @@ use crate::world::World;
 const HOST: &str = "charges";
 /// The number of workers: more than there may be leases.
 const WORKERS: u32 = 5;
-/// The customers. The charges of each are a group.
+/// The customers. The charges of each are a group, which is also their key.
 const CUSTOMERS: u64 = 6;
 
 /// What all clients share.
@@ -172,7 +172,7 @@ async fn define(shared: &Shared, rng: &mut Rng) {
         ..v1::QueueSettings::default()
     };
     let queues = [
-        (QUEUES[0], bound(0)),
+        (QUEUES[0], v1::QueueSettings { key_by: Some("group".to_owned()), ..bound(0) }),
         (QUEUES[1], bound(MAX_REFUNDS)),
         (DEAD, v1::QueueSettings::default()),
         (JOURNAL, v1::QueueSettings::default()),

@@ -163,7 +163,7 @@ impl Access {
             Some(token) => self.proof(token),
             None => Proof::Certificate(certificate?.0.clone()),
         };
-        Some(Authenticated { access: self.clone(), proof, call: None })
+        Some(Authenticated { access: self.clone(), proof, call: None, is_shared: headers.contains_key(SHARED) })
     }
 
     fn proof(&self, token: &[u8]) -> Proof {
@@ -206,6 +206,9 @@ impl Access {
     }
 }
 
+/// The header of a call that concurrent sends share.
+const SHARED: &str = "ticketrail-shared";
+
 /// The token in the header `authorization`. KubeMQ's clients send it without `Bearer`.
 fn token_in(value: &[u8]) -> &[u8] {
     match value.split_at_checked(7) {
@@ -234,6 +237,8 @@ pub(crate) struct Authenticated {
     proof: Proof,
     /// The call that the client is known for, if their number is limited.
     call: Option<Arc<OpenCall>>,
+    /// Whether an SDK has merged several calls of its user into this one.
+    is_shared: bool,
 }
 
 impl Authenticated {
@@ -356,7 +361,7 @@ impl Guard for Authenticated {
     }
 
     fn take_change(&self, command: &Command, now: Instant) -> Result<(), OverQuota> {
-        self.take(|account| account.take_change(command, now))
+        self.take(|account| account.take_change(command, self.is_shared, now))
     }
 
     fn take_read(&self, query: &Query, now: Instant) -> Result<(), OverQuota> {

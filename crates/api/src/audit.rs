@@ -212,13 +212,13 @@ impl Deed {
             Command::PauseQueue(PauseQueue { queue, pause: None }) => of_queue("resume queue", queue, String::new()),
             Command::CloseQueue(CloseQueue { queue, closed: true }) => of_queue("close queue", queue, String::new()),
             Command::CloseQueue(CloseQueue { queue, closed: false }) => of_queue("reopen queue", queue, String::new()),
-            Command::PutKeyRule(put) if put.changes_limits() => {
+            Command::PutKeyRule(put) if put.changes_limits() || !put.more.is_empty() => {
                 of_queue("put key rule", &put.queue, details::of_key_rule(put))
             }
             Command::PutKeyRule(put) => of_queue(
                 if put.rule.paused() { "pause key" } else { "resume key" },
                 &put.queue,
-                details::of_key(&put.key),
+                details::of_key(&put.key) + &details::of_pause(put),
             ),
             Command::DeleteKeyRule(DeleteKeyRule { queue, key }) => {
                 of_queue("delete key rule", queue, details::of_key(key))
@@ -276,7 +276,7 @@ impl Deed {
                 queue, filter, destination, discard, rate, reason, author, ..
             }) => {
                 let action = if *discard { "discard dead letters" } else { "redrive dead letters" };
-                let DeadLetterFilter { reasons, code, tags, dead_until_ms, dead_from_ms, ids, group, source } =
+                let DeadLetterFilter { reasons, code, tags, dead_until_ms, dead_from_ms, ids, group, source, key } =
                     filter.clone().unwrap_or_default();
                 let reasons = reasons.iter().filter_map(|reason| DeadReason::try_from(*reason).ok());
                 let reasons: Vec<_> = reasons.map(choice_name).collect();
@@ -289,6 +289,7 @@ impl Deed {
                     (!tags.is_empty(), format!(" {}", details::list("tags", &tags))),
                     (!group.is_empty(), format!(" group={group:?}")),
                     (!source.is_empty(), format!(" source={source:?}")),
+                    (key.is_some(), format!(" {}", details::of_key(key.as_deref().unwrap_or_default()))),
                     (dead_from_ms != 0, format!(" from={}", timestamp_of_ms(dead_from_ms))),
                     (dead_until_ms != 0, format!(" until={}", timestamp_of_ms(dead_until_ms))),
                     (!ids.is_empty(), format!(" messages={}", ids.len())),

@@ -202,7 +202,6 @@ impl Cost {
                 | Command::PurgeQueue(_)
                 | Command::PauseQueue(_)
                 | Command::CloseQueue(_)
-                | Command::PutKeyRule(_)
                 | Command::DeleteKeyRule(_)
                 | Command::SetNamespace(_)
                 | Command::DeleteNamespace(_)
@@ -225,6 +224,7 @@ impl Cost {
                 | Command::SetBreaker(_),
             )
             | None => (8, encoded),
+            Some(Command::PutKeyRule(put)) => (put.changes().count().saturating_mul(8), encoded),
             // It changes the settings of each subscribed queue.
             Some(Command::DeleteTopic(_)) => (limits::SUBSCRIPTIONS, encoded),
         };

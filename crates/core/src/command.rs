@@ -19,7 +19,7 @@ pub use crate::queue::commit::Commit;
 pub use crate::queue::create::CreateQueue;
 pub use crate::queue::delete::DeleteQueue;
 pub use crate::queue::enqueue::Enqueue;
-pub use crate::queue::key::rule::{DeleteKeyRule, KeyRule, PutKeyRule};
+pub use crate::queue::key::rule::{DeleteKeyRule, KeyRule, KeyRuleChange, PutKeyRule};
 pub use crate::queue::lease_expiry::{Expire, ExpiredLease};
 pub use crate::queue::message::{Content, EventHeader};
 pub use crate::queue::pause_and_close::{CloseQueue, Pause, PauseQueue};
@@ -219,6 +219,11 @@ impl Command {
     pub fn format(&self) -> u32 {
         // The first arm that matches counts, so among the arms for one command the newer features come first.
         let feature = match self {
+            Command::PutKeyRule(put) if put.pause_for_ms != 0 => Feature::KeyHolds,
+            Command::PutKeyRule(put) if !put.more.is_empty() => Feature::KeyOperations,
+            Command::StartRedrive(StartRedrive { filter: Some(DeadLetterFilter { key: Some(_), .. }), .. }) => {
+                Feature::KeyOperations
+            }
             Command::SkipTime(_) => Feature::SkipTime,
             Command::PutKeyRule(_) | Command::DeleteKeyRule(_) => Feature::Keys,
             Command::PutSaga(PutSaga { definition: Some(definition), .. }) if definition.has_keys() => Feature::Keys,

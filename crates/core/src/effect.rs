@@ -33,6 +33,8 @@ pub enum Effect {
     },
     /// A timer was set: something is due at this cluster time.
     Due(u64),
+    /// The timer that was set for this cluster time should not wait for others to gather.
+    Punctual(u64),
     /// A schedule is due at this cluster time.
     ScheduleDue(u64),
     /// A cursor or the retention of a topic has work ahead: see [`next_topic_job`](crate::next_topic_job).

@@ -145,6 +145,16 @@ features! {
     RestoredMoments = 12,
     /// A saga whose input is stored in pages keeps its checksum.
     InputChecksums = 12,
+    /// The verdict `unavailable` holds a key, and a key can be paused for a time.
+    KeyHolds = 12,
+    /// A change of a queue's key settings reviews its held keys.
+    KeyReviews = 12,
+    /// One command changes several rules, paused keys do not count towards the limit on rules, and a redrive can select a key.
+    KeyOperations = 12,
+    /// A queue that a saga creates has the key settings of its namespace, and the keys of a list's items share its places.
+    SagaKeys = 12,
+    /// In a queue that also has earlier steps of their definition, undos and later steps go ahead of new messages.
+    LaterStepsFirst = 12,
 }
 
 impl Feature {

@@ -248,8 +248,20 @@ pub const BURST_MAX: u64 = 1_000_000;
 pub const CREDIT_GATHER_MS: u64 = 10;
 /// The longest key, and the longest `key_by`. A longer value is replaced by its hash.
 pub const KEY_BYTES: usize = 256;
-/// Rules for single keys in one queue. `rail export` reads them all.
+/// Rules for single keys in one queue, and as many again for paused keys. `rail export` reads them all.
 pub const KEY_RULES: u64 = 10_000;
+/// Rules that one command changes. Each may put its key in line at every priority.
+pub const KEY_RULE_BATCH: usize = 500;
+/// Keys that one entry looks at after a change of their queue's settings, for the same reason.
+pub const KEYS_REVIEWED: usize = 250;
+/// How long the verdict `unavailable` holds a key if it names no delay. Each failed probe doubles that.
+pub const KEY_HOLD_MS: u64 = 1_000;
+/// The longest such hold, and so the longest time for which a key that is back waits.
+pub const KEY_HOLD_CAP_MS: u64 = 8_000;
+/// For how long after a hold a key has one lease at a time, unless a verdict comes first. One long job must not stop its key.
+pub const KEY_PROBING_MS: u64 = 60_000;
+/// A key whose credit is full within this time loses much of its rate if its timer fires late.
+pub(crate) const KEY_PUNCTUAL_MS: u64 = 500;
 /// The highest weight of a key: another key waits for that many deliveries.
 pub const KEY_WEIGHT_MAX: u32 = 1_000;
 /// Keys that a list by depth compares. No index has that order, because each message would have to change it.

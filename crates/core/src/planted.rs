@@ -79,6 +79,7 @@ bugs! {
     KeyForgottenEarly "key-forgotten-early" "a key without messages is forgotten before its credit is full",
     SecondTurn "second-turn" "a key that moves to the end of the line also keeps its old turn",
     OfferedSurvivesPurge "offered-survives-purge" "a purged queue still counts what its keys offered",
+    KeyHoldLifted "key-hold-lifted" "the ack of an earlier lease ends the hold of a key",
     // In `core`, in topics with a retention: see `OF_RETENTION`.
     LiveTooEarly "live-too-early" "a subscription goes live without the events that were published while it caught up",
     MissedUncounted "missed-uncounted" "a cursor passes over removed events without counting them",
@@ -139,7 +140,7 @@ impl Bug {
     pub const OF_EVENTS: &'static [Bug] = &[Bug::EarlySignalLost, Bug::HistoryStartsSaga];
     /// The bugs of keys. The tests in `tests/keys` catch these.
     pub const OF_KEYS: &'static [Bug] =
-        &[Bug::KeySlotKept, Bug::KeyForgottenEarly, Bug::SecondTurn, Bug::OfferedSurvivesPurge];
+        &[Bug::KeySlotKept, Bug::KeyForgottenEarly, Bug::SecondTurn, Bug::OfferedSurvivesPurge, Bug::KeyHoldLifted];
     /// The bugs of restores. The tests in `tests/restore` and `tests/sagas` catch these.
     pub const OF_RESTORES: &'static [Bug] = &[Bug::NumberReused, Bug::MarkIgnored];
     /// The bugs of dependencies. Their histories catch these, in `tests/partners`.

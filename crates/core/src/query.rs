@@ -365,6 +365,8 @@ pub struct Filter {
     pub enqueued_until: Option<Timestamp>,
     /// At least so many failures.
     pub min_failures: u32,
+    /// This key, or the long value that it is the hash of. A dead letter also matches by its key in the queue that it came from.
+    pub key: Option<String>,
 }
 
 /// The answer to a query. The variants match those of [`Query`].

@@ -26,6 +26,7 @@ pub(crate) mod hints;
 pub(crate) mod info;
 pub(crate) mod input;
 pub(crate) mod instance;
+mod item_keys;
 pub(crate) mod items;
 pub(crate) mod list;
 pub(crate) mod listing;

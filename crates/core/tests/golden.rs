@@ -81,8 +81,11 @@ scripts! {
     groups_wait_for_a_reserved_position
     held_messages_count_nothing
     history_keeps_sixteen
+    keys_are_held_by_workers
     keys_are_listed
     keys_are_paused
+    keys_are_paused_for_a_time
+    keys_are_selected
     keys_are_turned_off
     keys_are_turned_on
     keys_come_after_priorities

@@ -69,7 +69,7 @@ export interface WaitOptions extends LookOptions {
 export interface Started {
   /** Whether it had started before. */
   readonly alreadyStarted: boolean;
-  /** `compensated` if it was cancelled before it could start. */
+  /** `compensated` if it was cancelled before it could start, or has failed at once. */
   readonly phase: SagaPhase;
 }
 

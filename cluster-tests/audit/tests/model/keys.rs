@@ -51,6 +51,7 @@ impl Traffic {
                     key,
                     rule: self.rule(),
                     replace: self.random.chance(300),
+                    ..PutKeyRule::default()
                 });
             }
             2..6 => return Command::DeleteKeyRule(DeleteKeyRule { queue, key }),

@@ -43,7 +43,7 @@ impl Model {
         keys
     }
 
-    /// Carries out an update of a queue. It visits no key.
+    /// Carries out an update of a queue.
     pub(super) fn update(&mut self, name: &QueueName, changes: &Settings) -> Step<Applied> {
         let Some(id) = self.names.get(name).copied() else { return refused("QUEUE_NOT_FOUND") };
         let queue = self.queue_mut(id)?;
@@ -54,6 +54,10 @@ impl Model {
         let is_other_rate = of_keys.defaults[1..3] != queue.keys.settings.defaults[1..3];
         (queue.settings, queue.keys.settings) = (settings, of_keys);
         self.credit_in_doubt |= is_other_rate && self.queue_mut(id)?.keys.purged_credit;
+        let limits = [changes.key_max_leased, changes.key_rate, changes.key_burst, changes.key_max_depth];
+        if self.reviews_keys && (changes.key_by.is_some() || limits != [None; 4]) {
+            self.queue_mut(id)?.keys.review_held();
+        }
         Ok(Applied::Changed { q: id })
     }
 

@@ -215,6 +215,14 @@ impl Keys {
         })
     }
 
+    /// Reviews the keys that have ready messages and offer none, by name. No history has more keys than one page.
+    pub(crate) fn review_held(&mut self) {
+        let held = self.table.iter().filter(|(_, key)| key.ready() > 0 && key.offered == 0);
+        for name in held.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            self.review(&name);
+        }
+    }
+
     pub(crate) fn review(&mut self, name: &KeyName) {
         self.change(name, |_| {});
     }

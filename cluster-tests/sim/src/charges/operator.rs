@@ -1,4 +1,4 @@
-//! The operator: tries the breaker by hand, and redrives dead letters until none is left.
+//! The operator: tries the breaker by hand, pauses keys, and redrives dead letters until none is left.
 
 use std::time::Duration;
 
@@ -10,9 +10,10 @@ use ticketrail_proto::v1::dependency_service_client::DependencyServiceClient;
 use tokio::task::JoinHandle;
 use tonic::Code;
 
-use super::{DEAD, DEPENDENCY, NAMESPACE, QUEUES, Shared};
+use super::{CUSTOMERS, DEAD, DEPENDENCY, NAMESPACE, QUEUES, Shared};
 use crate::nodes::request_id;
 use crate::rng::Rng;
+use crate::sagas::definitions::duration;
 
 /// The pause between two looks.
 const LOOK: Duration = Duration::from_millis(300);
@@ -25,6 +26,7 @@ pub(super) async fn run(shared: Shared, mut rng: Rng, sending: JoinHandle<()>) {
             0 => set_breaker(&shared, &mut rng, true).await,
             1..=3 => set_breaker(&shared, &mut rng, false).await,
             4 => cancel_redrive(&shared, &mut rng).await,
+            5 => pause_keys(&shared, &mut rng).await,
             _ => redrive(&shared, &mut rng).await,
         }
     }
@@ -58,8 +60,34 @@ async fn set_breaker(shared: &Shared, rng: &mut Rng, open: bool) {
     shared.expect("set the breaker", shared.nodes.insist(rng, set).await, &[]);
 }
 
+fn customer(rng: &mut Rng) -> String {
+    format!("customer-{}", rng.below(CUSTOMERS))
+}
+
+/// Pauses two keys for a time. Nobody resumes them.
+async fn pause_keys(shared: &Shared, rng: &mut Rng) {
+    let rule = Some(v1::KeyRule { paused: Some(true), ..Default::default() });
+    let request = v1::PutKeyRuleRequest {
+        request_id: request_id(rng),
+        namespace: NAMESPACE.to_owned(),
+        queue: QUEUES[0].to_owned(),
+        key: customer(rng),
+        rule,
+        replace: false,
+        pause_for: Some(duration(rng.millis(100, 2_000))),
+        more: vec![v1::KeyRuleChange { key: customer(rng), rule }],
+    };
+    let pause = |channel| {
+        let request = request.clone();
+        async move { AdminServiceClient::new(channel).put_key_rule(request).await }
+    };
+    shared.expect("pause keys", shared.nodes.insist(rng, pause).await, &[]);
+}
+
 async fn redrive(shared: &Shared, rng: &mut Rng) {
+    let key = (!shared.is_calm() && rng.chance(20)).then(|| customer(rng));
     let request = v1::StartRedriveRequest {
+        filter: key.map(|key| v1::DeadLetterFilter { key: Some(key), ..Default::default() }),
         request_id: request_id(rng),
         namespace: NAMESPACE.to_owned(),
         queue: DEAD.to_owned(),

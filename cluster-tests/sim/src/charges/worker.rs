@@ -66,7 +66,8 @@ async fn carry_out(shared: &Shared, rng: &mut Rng, delivery: v1::Delivery, lease
             // The gateway does not answer, so the worker waits for longer than its lease.
             pass_async(lease + AGAIN).await;
         }
-        Verdict::Unavailable(v1::Unavailable { code: "GATEWAY_503".to_owned(), ..Default::default() })
+        let delay = rng.chance(50).then(|| duration(rng.millis(1, 800)));
+        Verdict::Unavailable(v1::Unavailable { code: "GATEWAY_503".to_owned(), delay, ..Default::default() })
     } else if !shared.is_calm() && rng.chance(25) {
         Verdict::Reject(v1::Reject { code: "CARD_DECLINED".to_owned(), ..Default::default() })
     } else if !shared.is_calm() && rng.chance(25) {

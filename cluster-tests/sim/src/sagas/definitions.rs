@@ -54,7 +54,7 @@ pub fn with_choices() -> [v1::SagaDefinition; 2] {
     let pay = || step("pay", "payment", "payment.undo");
     let ship = || v1::SagaStep { pivot: true, ..step("ship", "courier", "") };
     let line = vec![
-        step("reserve", "stock", "stock.undo"),
+        v1::SagaStep { key: "item.sku".to_owned(), ..step("reserve", "stock", "stock.undo") },
         when("has(item.gift) and item.gift", optional(step("wrap", "store", "store.undo"))),
         when("steps.wrap.done", step("card", "store", "store.undo")),
     ];

@@ -72,7 +72,11 @@ impl<'a> Order<'a> {
 
     /// Plain lines are equal, byte for byte.
     fn line(self, index: usize) -> Option<&'static str> {
-        Some(if *self.lines.as_bytes().get(index)? == b'g' { r#"{"gift": true}"# } else { r#"{"sku": "tea"}"# })
+        Some(if *self.lines.as_bytes().get(index)? == b'g' {
+            r#"{"sku": "mug", "gift": true}"#
+        } else {
+            r#"{"sku": "tea"}"#
+        })
     }
 
     pub(super) fn input(self) -> String {
@@ -144,7 +148,7 @@ mod tests {
     #[test]
     fn an_id_spells_its_order() {
         let order = Order::of("o-3.pg.free-lost").expect("an order");
-        assert_eq!(order.input(), r#"{"lines": [ {"sku": "tea"} , {"gift": true} ], "total": 0.00}"#);
+        assert_eq!(order.input(), r#"{"lines": [ {"sku": "tea"} , {"sku": "mug", "gift": true} ], "total": 0.00}"#);
         let wants = |step| order.wants("lines", step, &Ledger::default());
         assert_eq!(["wrap[0]", "wrap[1]", "pay", "ship"].map(wants), [false, true, false, true].map(Some));
         assert_eq!(Order::of("o-3.-lost").map(Order::lines), Some(0));

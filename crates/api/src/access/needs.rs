@@ -101,7 +101,8 @@ pub(super) fn of_command(command: &Command) -> Result<Vec<Need<'_>>, Denied> {
             on(Configure, queue.as_ref())
         }
         Command::PutKeyRule(put) => {
-            let verbs = [(put.changes_limits(), Configure), (put.rule.paused.is_some(), Operate)];
+            let pauses = put.changes().any(|(_, rule)| rule.paused.is_some());
+            let verbs = [(put.changes_limits(), Configure), (pauses, Operate)];
             verbs
                 .into_iter()
                 .filter(|(is_needed, _)| *is_needed)

@@ -250,6 +250,7 @@ impl Rate {
 
 /// What one request takes of the rates.
 struct Load {
+    requests: u64,
     bytes: u64,
     /// It ends or keeps something that the client has already. If it had to wait behind all other requests, leases would end, and the
     /// work would be done twice. So it may take a second burst.
@@ -259,20 +260,23 @@ struct Load {
 
 impl Load {
     /// `None`: the request takes nothing.
-    fn of_command(command: &Command) -> Option<Self> {
+    fn of_command(command: &Command, is_shared: bool) -> Option<Self> {
         if let Command::Commit(commit) = command {
             let is_urgent = !commit.settle.is_empty();
-            return Some(Self { bytes: sent_bytes(commit), is_urgent, is_session: false });
+            let items = commit.enqueue.len() + commit.publish.len() + commit.saga.len();
+            let requests = if is_shared { items.max(1) as u64 } else { 1 };
+            return Some(Self { requests, bytes: sent_bytes(commit), is_urgent, is_session: false });
         }
         let is_urgent = matches!(command, Command::RenewSingleton(_) | Command::ReleaseSingleton(_));
         let is_session = matches!(command, Command::OpenSession(_) | Command::CloseSession(_));
         // The node records a change only after it has happened.
-        (!matches!(command, Command::RecordChange(_))).then_some(Self { bytes: 0, is_urgent, is_session })
+        (!matches!(command, Command::RecordChange(_))).then_some(Self { requests: 1, bytes: 0, is_urgent, is_session })
     }
 
     /// `None`: the server asks this itself, to answer a request that was counted.
     fn of_query(query: &Query) -> Option<Self> {
         (!matches!(query, Query::Clock | Query::Namespace(_))).then_some(Self {
+            requests: 1,
             bytes: 0,
             is_urgent: false,
             is_session: false,
@@ -302,9 +306,9 @@ pub(super) struct Account {
 }
 
 impl Account {
-    /// Takes a command from the rates.
-    pub(super) fn take_change(&self, command: &Command, now: Instant) -> Result<(), OverQuota> {
-        Load::of_command(command).map_or(Ok(()), |load| self.take(load, now))
+    /// Takes a command from the rates. Each item of a shared call counts as a request.
+    pub(super) fn take_change(&self, command: &Command, is_shared: bool, now: Instant) -> Result<(), OverQuota> {
+        Load::of_command(command, is_shared).map_or(Ok(()), |load| self.take(load, now))
     }
 
     /// Takes a query from the rates.
@@ -312,7 +316,11 @@ impl Account {
         Load::of_query(query).map_or(Ok(()), |load| self.take(load, now))
     }
 
-    fn take(&self, Load { bytes, is_urgent, is_session }: Load, now: Instant) -> Result<(), OverQuota> {
+    fn take(
+        &self,
+        Load { requests: count, bytes, is_urgent, is_session }: Load,
+        now: Instant,
+    ) -> Result<(), OverQuota> {
         let burst = if is_urgent { BURST * 2 } else { BURST };
         let Identity { account: name, quotas, .. } = &*self.identity;
         let mut counters = self.taken.counters.lock();
@@ -333,7 +341,7 @@ impl Account {
         // Only now, so that a refused request takes nothing.
         if let Some(limit) = requests {
             let of_kind = if is_session { &mut counters.sessions } else { &mut counters.requests };
-            of_kind.take(Rate::time_for(1, limit), now);
+            of_kind.take(Rate::time_for(count, limit), now);
         }
         if let Some(limit) = of_bytes {
             counters.bytes.take(Rate::time_for(bytes, limit), now);

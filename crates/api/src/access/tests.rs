@@ -299,6 +299,15 @@ fn a_rate_is_kept_and_small_requests_do_not_keep_a_large_one_out() {
 }
 
 #[test]
+fn each_item_of_a_shared_call_counts_as_a_request() {
+    for (is_shared, calls) in [(false, 11), (true, 3)] {
+        let shop = Authenticated { is_shared, ..client_with(serde_json::json!({"requests_per_second": 10})) };
+        let (send, now) = (Command::Commit(commit(&["orders"; 5])), Instant::now());
+        assert_eq!((0..100).filter(|_| shop.take_change(&send, now).is_ok()).count(), calls);
+    }
+}
+
+#[test]
 fn what_ends_work_goes_before_what_begins_it() {
     let shop = client_with(serde_json::json!({"requests_per_second": 10}));
     let now = Instant::now();

@@ -5,7 +5,7 @@ use ticketrail_core::command::{
     DependencySettings, EventFilter, EventPosition, KeyRule, PutKeyRule, QueueSettings, Retention,
 };
 
-use crate::convert::field::timestamp_of_ms;
+use crate::convert::field::{duration_of_ms, timestamp_of_ms};
 use crate::convert::settings::{rate, table};
 
 /// Settings that are numbers in thousandths a second end with this.
@@ -88,11 +88,21 @@ pub(super) fn of_key(key: &str) -> String {
     format!("key={:?}", key.chars().take(KEY_CHARS).collect::<String>())
 }
 
-/// A change of a key's rule.
+/// How long the keys of a change are paused, after a space. Empty: it names no time.
+pub(super) fn of_pause(put: &PutKeyRule) -> String {
+    match put.pause_for_ms {
+        0 => String::new(),
+        ms => format!(" pause_for={}", duration_of_ms(ms)),
+    }
+}
+
+/// A change of a key's rule. Of several, it has the first, their number and the last key.
 pub(super) fn of_key_rule(put: &PutKeyRule) -> String {
     let rule = said!(KeyRule { weight max_leased rate_milli burst max_depth paused } = &put.rule);
     let replace = if put.replace { " replace=true" } else { "" };
-    format!("{}{replace} {rule}", of_key(&put.key)).trim_end().to_owned()
+    let first = format!("{}{replace} {rule}", of_key(&put.key));
+    let more = put.more.last().map(|last| format!(" more={} last_{}", put.more.len(), of_key(&last.key)));
+    format!("{}{}{}", first.trim_end(), of_pause(put), more.unwrap_or_default())
 }
 
 /// The settings of a dependency.

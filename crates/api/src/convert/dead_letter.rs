@@ -56,6 +56,7 @@ fn filter(wire: v1::DeadLetterFilter) -> Result<DeadLetterFilter, FieldError> {
         dead_lettered_until,
         message_ids,
         source_queue,
+        key,
     } = wire;
     check_tags("filter.tags", &tags)?;
     let time = |name: &str, wire: Option<prost_types::Timestamp>| match wire {
@@ -73,6 +74,7 @@ fn filter(wire: v1::DeadLetterFilter) -> Result<DeadLetterFilter, FieldError> {
         ids: ids.collect::<Result<_, _>>()?,
         group: field::text("filter.group", group, limits::ID_BYTES)?,
         source: field::text("filter.source_queue", source_queue, limits::NAME_BYTES)?,
+        key: key.map(|key| field::text("filter.key", key, limits::HEADERS_BYTES)).transpose()?,
     })
 }
 
@@ -153,7 +155,7 @@ fn task(task: StartRedrive) -> v1::StartRedriveRequest {
 }
 
 fn filter_to_wire(filter: DeadLetterFilter) -> v1::DeadLetterFilter {
-    let DeadLetterFilter { reasons, code, tags, dead_until_ms, dead_from_ms, ids, group, source } = filter;
+    let DeadLetterFilter { reasons, code, tags, dead_until_ms, dead_from_ms, ids, group, source, key } = filter;
     let reasons = reasons.into_iter().filter_map(|reason| DeadReason::try_from(reason).ok());
     let time = |ms: u64| (ms != 0).then(|| timestamp_of_ms(ms));
     v1::DeadLetterFilter {
@@ -165,6 +167,7 @@ fn filter_to_wire(filter: DeadLetterFilter) -> v1::DeadLetterFilter {
         dead_lettered_until: time(dead_until_ms),
         message_ids: ids.iter().filter_map(PlaceRecord::message_id).map(|id| id.to_string()).collect(),
         source_queue: source,
+        key,
     }
 }
 
@@ -193,6 +196,7 @@ mod tests {
                 dead_lettered_until: Some(timestamp_of_ms(1_700_000_000_000)),
                 message_ids: vec!["1.17.m4.1043".into()],
                 source_queue: "orders".into(),
+                key: Some("acme".into()),
             }),
             destination: "orders-again".into(),
             discard: false,

@@ -1,6 +1,6 @@
 //! The keys of a queue: their rules, and what is shown of them.
 
-use ticketrail_core::command::{KeyRule, PutKeyRule};
+use ticketrail_core::command::{KeyRule, KeyRuleChange, PutKeyRule};
 use ticketrail_core::query::{KeyHold, KeyHoldReason, KeyInfo, KeyLimits, KeyPage, KeySelection, KeyStats};
 use ticketrail_core::{Command, limits};
 use ticketrail_proto::v1;
@@ -14,10 +14,26 @@ pub(crate) fn key(key: String) -> Result<String, FieldError> {
     field::text("key", key, limits::HEADERS_BYTES)
 }
 
-/// The change of a rule.
+/// The change of one or more rules.
 pub(crate) fn put_rule(request: v1::PutKeyRuleRequest) -> Result<Command, FieldError> {
-    let v1::PutKeyRuleRequest { request_id: _, namespace, queue, key, rule, replace } = request;
+    let v1::PutKeyRuleRequest { request_id: _, namespace, queue, key, rule, replace, pause_for, more } = request;
     let queue = Some(field::queue(namespace, queue)?);
+    field::at_most("more", "keys", more.len(), limits::KEY_RULE_BATCH - 1)?;
+    let KeyRuleChange { key, rule } = rule_change(v1::KeyRuleChange { key, rule }, replace)?;
+    let more = more.into_iter().enumerate().map(|(index, change)| {
+        rule_change(change, replace)
+            .map_err(|wrong| FieldError { field: format!("more[{index}].{}", wrong.field), ..wrong })
+    });
+    let pause_for_ms =
+        pause_for.map_or(Ok(0), |time| field::duration_ms("pause_for", &time, 1, limits::DELAY_MAX_MS))?;
+    let put = PutKeyRule { queue, key, rule, replace, pause_for_ms, more: more.collect::<Result<_, _>>()? };
+    if pause_for_ms != 0 && !put.changes().any(|(_, rule)| rule.paused()) {
+        return Err(FieldError::new("pause_for", "expected it only with paused: true, but no key is paused"));
+    }
+    Ok(Command::PutKeyRule(put))
+}
+
+fn rule_change(v1::KeyRuleChange { key, rule }: v1::KeyRuleChange, replace: bool) -> Result<KeyRuleChange, FieldError> {
     let v1::KeyRule { weight, max_leased, rate, burst, max_depth, paused } = rule.unwrap_or_default();
     if let Some(weight) = weight.filter(|weight| !(1..=limits::KEY_WEIGHT_MAX).contains(weight)) {
         let reason = format!("expected 1 to {}, but got {weight}; to stop a key, pause it", limits::KEY_WEIGHT_MAX);
@@ -34,7 +50,7 @@ pub(crate) fn put_rule(request: v1::PutKeyRuleRequest) -> Result<Command, FieldE
     if rule.is_empty() && !replace {
         return Err(FieldError::new("rule", "expected at least one field to change, but got none"));
     }
-    Ok(Command::PutKeyRule(PutKeyRule { queue, key: self::key(key)?, rule, replace }))
+    Ok(KeyRuleChange { key: self::key(key)?, rule })
 }
 
 /// Which keys a request asks for, and the name of that list for its page tokens.
@@ -107,6 +123,7 @@ fn rule_to_wire(KeyRule { weight, max_leased, rate_milli, burst, max_depth, paus
 pub(crate) fn hold(KeyHold { key, reason, more_at }: KeyHold) -> v1::KeyHold {
     let reason = match reason {
         KeyHoldReason::Paused => v1::KeyHoldReason::Paused,
+        KeyHoldReason::Unavailable => v1::KeyHoldReason::Unavailable,
         KeyHoldReason::MaxLeased => v1::KeyHoldReason::MaxLeased,
         KeyHoldReason::Rate => v1::KeyHoldReason::Rate,
     };
@@ -135,6 +152,22 @@ mod tests {
             (v1::KeyRule { burst: Some(1_000_001), ..none() }, "rule.burst"),
         ] {
             let request = v1::PutKeyRuleRequest { queue: "labels".into(), rule: Some(rule), ..Default::default() };
+            assert_eq!(put_rule(request).unwrap_err().field, field);
+        }
+    }
+
+    #[test]
+    fn a_bad_batch_or_time_is_refused_by_field() {
+        let pause = |paused| Some(v1::KeyRule { paused: Some(paused), ..Default::default() });
+        let change = |rule| v1::KeyRuleChange { key: "acme".into(), rule };
+        for (rule, pause_for, more, field) in [
+            (pause(true), Some(0), vec![], "pause_for"),
+            (pause(false), Some(1), vec![], "pause_for"),
+            (pause(true), None, vec![change(pause(true)); 500], "more"),
+            (pause(true), None, vec![change(pause(true)), change(None)], "more[1].rule"),
+        ] {
+            let pause_for = pause_for.map(field::duration_of_ms);
+            let request = v1::PutKeyRuleRequest { queue: "labels".into(), rule, pause_for, more, ..Default::default() };
             assert_eq!(put_rule(request).unwrap_err().field, field);
         }
     }

@@ -200,7 +200,7 @@ pub(crate) fn retry_to_wire(retry: RetryPolicy) -> v1::RetryPolicy {
 
 /// The filter of a peek.
 pub(crate) fn filter(wire: Option<v1::PeekFilter>) -> Result<Filter, FieldError> {
-    let v1::PeekFilter { group, r#type, tags, priority, enqueued_until, min_failures } = wire.unwrap_or_default();
+    let v1::PeekFilter { group, r#type, tags, priority, enqueued_until, min_failures, key } = wire.unwrap_or_default();
     check_tags("filter.tags", &tags)?;
     Ok(Filter {
         group: field::text("filter.group", group, limits::ID_BYTES)?,
@@ -212,6 +212,7 @@ pub(crate) fn filter(wire: Option<v1::PeekFilter>) -> Result<Filter, FieldError>
             None => None,
         },
         min_failures,
+        key: key.map(|key| field::text("filter.key", key, limits::HEADERS_BYTES)).transpose()?,
     })
 }
 
@@ -303,6 +304,8 @@ pub(crate) fn delivery(delivery: Delivery, skipped: std::time::Duration) -> v1::
         priority,
         limited,
         own_limits_only,
+        lease_counted,
+        holds_key,
         saga,
         progress,
         first_enqueued_at,
@@ -316,6 +319,8 @@ pub(crate) fn delivery(delivery: Delivery, skipped: std::time::Duration) -> v1::
         failures,
         limited,
         own_limits_only,
+        lease_counted: limited.then_some(lease_counted),
+        holds_key,
         saga: saga.map(|step| saga::delivery(step, skipped)),
         progress,
         first_enqueued_at: first_enqueued_at.map(|at| timestamp_of_ms(at.0)),
@@ -576,10 +581,12 @@ mod tests {
             priority: Some(9),
             enqueued_until: Some(prost_types::Timestamp { seconds: 2, nanos: 0 }),
             min_failures: 3,
+            key: Some(String::new()),
         };
         let filter = filter(Some(wire)).unwrap();
         assert_eq!((filter.priority, filter.enqueued_until, filter.min_failures), (Some(9), Some(Timestamp(2_000)), 3));
         assert_eq!(filter.tags["a"], "b");
+        assert_eq!(filter.key.as_deref(), Some(""));
         for (wire, field) in [
             (v1::PeekFilter { priority: Some(10), ..Default::default() }, "filter.priority"),
             (v1::PeekFilter { group: "g".repeat(257), ..Default::default() }, "filter.group"),

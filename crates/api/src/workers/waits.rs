@@ -62,6 +62,7 @@ fn held_by_key(caller: &Handle, queue: QueueRef, hold: &mut v1::KeyHold) -> Stri
     };
     match hold.reason() {
         v1::KeyHoldReason::Paused => format!("{key} is paused"),
+        v1::KeyHoldReason::Unavailable => format!("{key} is held, because a worker has found it unavailable"),
         v1::KeyHoldReason::MaxLeased => format!("{key} has as many leases as it may have"),
         v1::KeyHoldReason::Rate | v1::KeyHoldReason::Unspecified => format!("{key} has reached its rate limit"),
     }

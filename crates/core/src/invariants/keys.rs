@@ -90,6 +90,10 @@ fn check_queue(image: &Image, id: u64, queue: &QueueRecord, stored: &OfQueue) ->
     if queue.keys.as_ref().is_some_and(|sums| sums.heads_lag) && !image.timers.iter().any(has_timer) {
         return Err("the heads of its lanes lag, but it has no timer".into());
     }
+    let has_timer = |key: &Bytes| matches!(Timer::parse(key), Some(Timer::KeyReview { queue, .. }) if queue.0 == id);
+    if queue.keys.as_ref().is_some_and(|sums| sums.review_from.is_some()) && !image.timers.iter().any(has_timer) {
+        return Err("it reviews its keys, but has no timer".into());
+    }
     Ok(())
 }
 
@@ -160,7 +164,7 @@ fn check_key(
     if counted != found {
         return Err(format!("has {found:?}, but counts otherwise"));
     }
-    if record.offered > record.ready() || (paused && record.offered > 0) {
+    if record.offered > record.ready() || ((paused || record.held_until_ms().is_some()) && record.offered > 0) {
         return Err("offers too much".into());
     }
     if record.lanes.iter().any(|lanes| lanes.ready() == 0 || (lanes.turn != 0) != (record.offered > 0)) {
@@ -171,7 +175,7 @@ fn check_key(
         return Err("has lost its timer".into());
     }
     let is_stranded = record.ready() > 0 && record.offered == 0 && record.leased == 0 && !paused;
-    if (is_idle || is_stranded) && record.due_ms == 0 {
+    if (is_idle || is_stranded || record.hold.is_some() || record.paused_until_ms != 0) && record.due_ms == 0 {
         return Err("waits for nothing".into());
     }
     Ok(())
@@ -217,6 +221,7 @@ fn check_sums(queue: &QueueRecord, stored: &OfQueue, records: &BTreeMap<&str, Ke
         sum(|key| key.offered),
         rules(|_| true),
         rules(KeyRule::paused),
+        sum(|key| (key.paused_until_ms != 0).into()),
     ];
     let sums = queue.keys.as_deref().cloned().unwrap_or_default();
     let counted = [
@@ -228,6 +233,7 @@ fn check_sums(queue: &QueueRecord, stored: &OfQueue, records: &BTreeMap<&str, Ke
         sums.offered,
         sums.rules,
         sums.paused,
+        sums.timed_pauses,
     ];
     if counted != found {
         return Err(format!("its keys add up to {found:?}, but it counts {sums:?}"));

@@ -119,7 +119,8 @@ fn check_items(sagas: &Sagas, id: u64, saga: &SagaRecord, graph: &Graph) -> Resu
             return Err(format!("saga {id} has too many items: {each:?}"));
         }
         let is_given_up = saga.marks().given_up.has(each.step);
-        for item in (0..each.begun).map(|index| Item { each: each.step, index }) {
+        for item in (0..each.count).filter(|index| each.has_begun(*index)).map(|index| Item { each: each.step, index })
+        {
             let key = Bytes::from(Part::Item(item).key(id));
             let record: Option<ItemRecord> = sagas.parts.get(&key).map(|value| read(&key, value)).transpose()?;
             let at =

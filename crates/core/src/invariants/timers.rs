@@ -31,6 +31,7 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
             | Timer::SagaWait { .. }
             | Timer::SagaRetention { .. }
             | Timer::KeyDue { .. }
+            | Timer::KeyReview { .. }
             | Timer::LaneHeads { .. }
             | Timer::Redrive { .. } => continue,
         };

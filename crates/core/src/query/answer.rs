@@ -333,7 +333,10 @@ fn peek(
                 return Ok(page);
             }
             let place = place_of(id, &key, &value)?;
-            let info = message::find_at(txn, place)?.map(|found| info(txn, found)).transpose()?;
+            let info = match message::find_at(txn, place)? {
+                Some(found) if filter.admits_key(txn, &found)? => Some(info(txn, found)?),
+                Some(_) | None => None,
+            };
             if let Some(info) = info.filter(|info| info.state == state && filter.admits(info)) {
                 bytes = bytes.saturating_add(size::info(&info));
                 if bytes > most && !page.messages.is_empty() {
@@ -449,7 +452,13 @@ fn info(txn: &mut Txn<'_>, found: StoredMessage) -> Result<MessageInfo, Fault> {
 }
 
 impl Filter {
-    /// Whether a message passes the filter.
+    /// Whether a message has the filter's key. That is known before its body is read.
+    fn admits_key(&self, txn: &mut Txn<'_>, found: &StoredMessage) -> Result<bool, Fault> {
+        let Some(wanted) = self.key.as_deref().map(key::source::key_of) else { return Ok(true) };
+        Ok(found.key() == Some(&wanted) || key::source::of_dead_letter(txn, &found.message)? == Some(wanted))
+    }
+
+    /// Whether a message passes the rest of the filter.
     fn admits(&self, info: &MessageInfo) -> bool {
         (self.group.is_empty() || self.group == info.group)
             && (self.r#type.is_empty() || self.r#type == info.content.r#type)
@@ -563,6 +572,8 @@ fn deliver(txn: &mut Txn<'_>, Received { handles, records, .. }: &Received) -> R
             priority: place.priority,
             limited,
             own_limits_only: limited && config.settings.dependency_names().is_empty(),
+            lease_counted: limited && limit::counts_leases(txn, place.queue, lease.key.as_deref())?,
+            holds_key: key::hold::key_of(&txn.header, &lease).is_some(),
             saga,
             progress: report::read(txn, place, lease.has_report)?.progress,
             first_enqueued_at: Some(message.first_enqueued_at_ms).filter(|at| *at != 0).map(Timestamp),

@@ -182,6 +182,10 @@ pub struct Delivery {
     pub limited: bool,
     /// Whether its queue has limits, but names no dependency.
     pub own_limits_only: bool,
+    /// Whether a `max_leased` of its queue, its key or a dependency counts the lease.
+    pub lease_counted: bool,
+    /// Whether the verdict `unavailable` holds its key.
+    pub holds_key: bool,
     /// What its worker gets of the saga to which it belongs.
     pub saga: Option<SagaDelivery>,
     /// What an earlier attempt has reported; empty: nothing.

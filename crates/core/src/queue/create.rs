@@ -2,6 +2,7 @@
 
 use crate::dependency::bind;
 use crate::fault::{Error, Fault};
+use crate::feature::Feature;
 use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::{GroupId, QueueId};
 use crate::queue::bounds::{self, IncomingMessage};
@@ -84,6 +85,17 @@ fn create(txn: &mut Txn<'_>, name: &QueueRef, settings: QueueSettings) -> Result
 /// that leaves no room for the suffix of another dead-letter queue.
 pub(crate) fn by_move(txn: &mut Txn<'_>, name: &QueueRef) -> QueueId {
     add(txn, name, txn.rules.queue_defaults())
+}
+
+/// Creates the queue of a saga's message, which nothing may stop either. Of its namespace's defaults, it has those of keys.
+pub(crate) fn by_saga(txn: &mut Txn<'_>, name: &QueueRef) -> Result<QueueId, Fault> {
+    if !txn.header.has(Feature::SagaKeys) {
+        return Ok(by_move(txn, name));
+    }
+    let (QueueSettings { key_by, key_max_leased, key_rate_milli, key_burst, key_max_depth, .. }, _) =
+        defaults(txn, name)?;
+    let others = txn.rules.queue_defaults();
+    Ok(add(txn, name, QueueSettings { key_by, key_max_leased, key_rate_milli, key_burst, key_max_depth, ..others }))
 }
 
 fn add(txn: &mut Txn<'_>, name: &QueueRef, settings: QueueSettings) -> QueueId {

@@ -285,6 +285,20 @@ pub(crate) fn put_ready(
     Ok(place)
 }
 
+/// Puts a new message without a group into the returned lane, where it goes ahead of the other new ones.
+pub(crate) fn put_ahead(
+    txn: &mut Txn<'_>,
+    queue: QueueId,
+    priority: u8,
+    message: &MessageRecord,
+) -> Result<Place, Fault> {
+    apply_transition(&mut txn.queue_mut(queue)?.record, queue, None, Cause::Enqueued, message.size)?;
+    let place = index::next_place(txn, queue, Space::Deferred, priority)?;
+    index::put_message(txn, place, message)?;
+    index::push_returned(txn, place, &mut StateRecord::default())?;
+    Ok(place)
+}
+
 /// When a message expires by its own time to live, if it is first ready at `available_at_ms`.
 pub(crate) fn expiry(part: &Enqueue, available_at_ms: u64) -> Option<u64> {
     let absolute = Some(part.expires_at_ms).filter(|at| *at > 0);

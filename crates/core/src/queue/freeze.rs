@@ -127,6 +127,7 @@ pub(crate) fn stops_timer(txn: &mut Txn<'_>, kind: TimerKind, key: &[u8], value:
                 | Timer::DedupWindow { .. }
                 | Timer::EventId { .. }
                 | Timer::KeyDue { .. }
+                | Timer::KeyReview { .. }
                 | Timer::LaneHeads { .. },
             )
             | None,

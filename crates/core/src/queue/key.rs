@@ -9,13 +9,16 @@
 //! - [`record`]: what a key has, and its review after each change; [`lanes`]: its ready messages;
 //! - [`turns`]: the keys in line, and the next delivery; [`counters`]: the sums in the queue's record;
 //! - [`heads`]: the holes that deliveries leave in the returned lanes; [`info`]: what queries show;
+//! - [`hold`]: a key that is unavailable; [`review`]: how changed settings reach held keys;
 //! - this file: what the rest of the queue tells a key.
 
 pub(crate) mod counters;
 pub(crate) mod heads;
+pub(crate) mod hold;
 pub(crate) mod info;
 pub(crate) mod lanes;
 pub(crate) mod record;
+pub(crate) mod review;
 pub(crate) mod rule;
 pub(crate) mod settings;
 pub(crate) mod source;

@@ -5,6 +5,7 @@ use crate::fault::Fault;
 use crate::ids::QueueId;
 use crate::query::BreakerState;
 use crate::queue::credit::{CreditRecord, DispatchRate};
+use crate::queue::key::rule::{self, KeyLimits};
 use crate::queue::receive::Handle;
 use crate::refs::DependencyRef;
 use crate::state::Txn;
@@ -70,6 +71,16 @@ pub(crate) fn all(txn: &mut Txn<'_>, id: QueueId) -> Result<Vec<DeliveryLimit>, 
         limits.extend(of_dependency(&name, dependency, &header));
     }
     Ok(limits)
+}
+
+/// Whether a `max_leased` counts the leases of a queue's messages with this key.
+pub(crate) fn counts_leases(txn: &mut Txn<'_>, id: QueueId, key: Option<&str>) -> Result<bool, Fault> {
+    if all(txn, id)?.iter().any(|limit| limit.kind == LimitKind::Leases) {
+        return Ok(true);
+    }
+    let Some(name) = key else { return Ok(false) };
+    let rule = rule::read(txn, id, name)?;
+    Ok(KeyLimits::of(&txn.existing_queue(id)?.config.settings, name, &rule).max_leased > 0)
 }
 
 fn of_dependency<'a>(

@@ -88,6 +88,9 @@ pub struct DeadLetterFilter {
     /// Dead letters of this queue, by its name in the same namespace; empty: of any.
     #[prost(string, tag = "8")]
     pub source: String,
+    /// This key in the queue that they came from, or the long value that it is the hash of; absent: any.
+    #[prost(string, optional, tag = "9")]
+    pub key: Option<String>,
 }
 
 /// Ends a redrive early. What it has moved stays where it is.
@@ -291,6 +294,7 @@ fn check(command: &StartRedrive) -> Result<(), Error> {
     most("filter.code", limits::FIELD_BYTES, filter.code.len())?;
     most("filter.group", limits::ID_BYTES, filter.group.len())?;
     most("filter.source_queue", limits::NAME_BYTES, filter.source.len())?;
+    most("filter.key", limits::HEADERS_BYTES, filter.key().len())?;
     most("reason", limits::NOTE_BYTES, command.reason.len())?;
     most("author", limits::NOTE_BYTES, command.author.len())?;
     Ok(())

@@ -11,7 +11,7 @@ use crate::ids::PlaceRecord;
 use crate::planted::{Bug, is_planted};
 use crate::query::{DeadReason, FailureClass, MessageState};
 use crate::queue::group::Departure;
-use crate::queue::key::AfterLease;
+use crate::queue::key::{self, AfterLease};
 use crate::queue::lease::{self, LeasedMessage};
 use crate::queue::message::{MessageRecord, StateRecord, StoredMessage};
 use crate::queue::report::{self, Report};
@@ -184,6 +184,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Settle) -> Result<SettleOutcome, Err
         report::keep(txn, &mut leased, report)?;
     }
     let breakers = breaker_signals::lease_ended(txn, &leased, LeaseEnd::Settled(verdict))?;
+    key::hold::settled(txn, &leased, verdict)?;
     Ok(match verdict {
         Verdict::Ack(output) => ack(txn, &leased, output)?,
         Verdict::Extend(_) if leased.lease.withdrawn => {

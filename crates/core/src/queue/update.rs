@@ -40,6 +40,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &UpdateQueue) -> Result<Answered, 
     txn.set_config(id, ConfigRecord { settings, ..(*config).clone() })?;
     if is_about_keys {
         key::heads::advance(txn, id)?;
+        key::review::start(txn, id)?;
     }
     Ok(Answered::QueueChanged(QueueChanged { queue: id.0 }))
 }

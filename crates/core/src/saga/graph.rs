@@ -92,6 +92,12 @@ impl Graph {
         }
     }
 
+    /// The same with the inner steps of the lists among them.
+    pub(crate) fn steps_before(&self, step: u32) -> Steps {
+        let visible = self.visible_to(step);
+        visible.iter().filter_map(|each| self.chain(each)).fold(visible, |all, chain| all | chain.all)
+    }
+
     /// All steps before this one, directly or through others.
     pub(crate) fn before(&self, step: u32) -> Steps {
         at(&self.before, step)

@@ -1,6 +1,7 @@
 //! A step for each item of a list. Each item runs the chain of inner steps by the [rule](crate::saga::rule), as a small saga would.
 //! Only a few items are open at one time, in either direction, so that every transition fits into an entry.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -11,6 +12,7 @@ use crate::query::{SagaEventKind, SagaPhase};
 use crate::saga::at::{At, Item};
 use crate::saga::input::{self, Window};
 use crate::saga::instance::{Instance, SagaRecord};
+use crate::saga::item_keys::ItemKeys;
 use crate::saga::message;
 use crate::saga::parts::Part;
 use crate::saga::rule::{self, Next, Position};
@@ -30,7 +32,7 @@ pub(crate) struct EachRecord {
     /// Items in the list.
     #[prost(uint32, tag = "3")]
     pub count: u32,
-    /// Items that have begun. They begin in the order of the list.
+    /// Items that have begun. Those of one key begin in the order of the list.
     #[prost(uint32, tag = "4")]
     pub begun: u32,
     /// Items whose steps are all done.
@@ -57,6 +59,9 @@ pub(crate) struct EachRecord {
     /// Whether it has [excerpts](crate::saga::excerpts).
     #[prost(bool, tag = "12")]
     pub has_excerpts: bool,
+    /// If its items have [keys](crate::saga::item_keys): a bit for each that has begun.
+    #[prost(bytes = "vec", optional, tag = "13")]
+    pub begun_by_key: Option<Vec<u8>>,
 }
 
 /// What a list can do next.
@@ -74,39 +79,50 @@ impl EachRecord {
 
     /// Whether an item waits for a place, to be undone.
     pub(crate) fn awaits_undo(&self, index: u32) -> bool {
-        let (byte, bit) = bit_of(index);
-        self.to_undo.get(byte).is_some_and(|byte| byte & bit != 0)
+        has_bit(&self.to_undo, index)
     }
 
-    fn keep_for_undo(&mut self, index: u32) {
-        let (byte, bit) = bit_of(index);
-        self.to_undo.resize(self.to_undo.len().max(byte.saturating_add(1)), 0);
-        self.to_undo.get_mut(byte).into_iter().for_each(|byte| *byte |= bit);
+    /// Whether an item has had a place.
+    pub(crate) fn has_begun(&self, index: u32) -> bool {
+        self.begun_by_key.as_ref().map_or(index < self.begun, |bits| has_bit(bits, index))
     }
 
-    /// The last item that waits to be undone.
-    fn take_for_undo(&mut self) -> Option<u32> {
-        while self.to_undo.last() == Some(&0) {
-            self.to_undo.pop();
-        }
-        let before = u32::try_from(self.to_undo.len()).ok()?.checked_sub(1)?;
-        let last = self.to_undo.last_mut()?;
-        let index = before.saturating_mul(u8::BITS).saturating_add(last.checked_ilog2()?);
-        *last &= !bit_of(index).1;
+    /// The next item that has not begun.
+    fn take_to_begin(&mut self, keys: Option<&ItemKeys>) -> Option<u32> {
+        let waiting = (0..self.count).filter(|index| !self.has_begun(*index));
+        let index = keys.map_or(Some(self.begun), |keys| keys.next(&self.open, waiting))?;
+        self.begun_by_key.iter_mut().for_each(|bits| set_bit(bits, index));
+        self.begun = self.begun.saturating_add(1);
         Some(index)
     }
 
-    fn next_move(&mut self, phase: SagaPhase, is_done: bool) -> Option<Move> {
+    fn keep_for_undo(&mut self, index: u32) {
+        set_bit(&mut self.to_undo, index);
+    }
+
+    /// The next item that waits to be undone, from the last one down.
+    fn take_for_undo(&mut self, keys: Option<&ItemKeys>) -> Option<u32> {
+        while self.to_undo.last() == Some(&0) {
+            self.to_undo.pop();
+        }
+        let end = u32::try_from(self.to_undo.len()).ok()?.saturating_mul(u8::BITS);
+        let mut waiting = (0..end).rev().filter(|index| self.awaits_undo(*index));
+        let index = match keys {
+            Some(keys) => keys.next(&self.open, waiting)?,
+            None => waiting.next()?,
+        };
+        let (byte, bit) = bit_of(index);
+        *self.to_undo.get_mut(byte)? &= !bit;
+        Some(index)
+    }
+
+    fn next_move(&mut self, phase: SagaPhase, is_done: bool, keys: Option<&ItemKeys>) -> Option<Move> {
         let has_room = self.open.len() < limits::SAGA_OPEN_ITEMS;
         let index = match phase {
             SagaPhase::Running if is_done => return None,
             SagaPhase::Running if self.done == self.count => return Some(Move::Done(self.step)),
-            SagaPhase::Running if has_room && self.begun < self.count => {
-                let index = self.begun;
-                self.begun = index.saturating_add(1);
-                index
-            }
-            SagaPhase::Compensating if has_room && self.undoing => match self.take_for_undo() {
+            SagaPhase::Running if has_room && self.begun < self.count => self.take_to_begin(keys)?,
+            SagaPhase::Compensating if has_room && self.undoing => match self.take_for_undo(keys) {
                 Some(index) => index,
                 None if self.open.is_empty() => {
                     self.undoing = false;
@@ -125,6 +141,17 @@ impl EachRecord {
 
 fn bit_of(index: u32) -> (usize, u8) {
     (usize::try_from(index / u8::BITS).unwrap_or(usize::MAX), 1u8.wrapping_shl(index % u8::BITS))
+}
+
+fn has_bit(bits: &[u8], index: u32) -> bool {
+    let (byte, bit) = bit_of(index);
+    bits.get(byte).is_some_and(|byte| byte & bit != 0)
+}
+
+fn set_bit(bits: &mut Vec<u8>, index: u32) {
+    let (byte, bit) = bit_of(index);
+    bits.resize(bits.len().max(byte.saturating_add(1)), 0);
+    bits.get_mut(byte).into_iter().for_each(|byte| *byte |= bit);
 }
 
 impl SagaRecord {
@@ -228,6 +255,11 @@ impl Instance {
         let count = u32::try_from(items.len()).unwrap_or(u32::MAX);
         let has_excerpts = self.put_excerpts(txn, step)?;
         self.record.eaches.push(EachRecord { step, source, count, has_excerpts, ..EachRecord::default() });
+        if self.put_item_keys(txn, step, count)?
+            && let Some(each) = self.record.each_mut(step)
+        {
+            each.begun_by_key = Some(Vec::new());
+        }
         self.record.mark(|marks| marks.unknown.insert(step));
         self.advance_items(txn)
     }
@@ -238,7 +270,7 @@ impl Instance {
         let each = self.record.each_mut(step).ok_or_else(missing)?;
         each.undoing = true;
         if is_planted(Bug::ItemNotUndone) {
-            each.take_for_undo();
+            each.take_for_undo(None);
         }
         self.stirred.extend(each.open_items());
         self.advance_items(txn)
@@ -246,6 +278,10 @@ impl Instance {
 
     /// Moves the items that have changed, fills the places that are free, and ends the lists that are through.
     pub(crate) fn advance_items(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        let mut keys = BTreeMap::new();
+        for each in self.record.eaches.iter().filter(|each| each.begun_by_key.is_some()) {
+            keys.insert(each.step, ItemKeys::read(txn, self.number, each.step)?);
+        }
         // Each round begins or ends an item, one of its steps, or a list.
         loop {
             if let Some(item) = self.stirred.pop_first() {
@@ -253,7 +289,8 @@ impl Instance {
                 continue;
             }
             let (phase, done) = (self.phase()?, self.record.marks().done);
-            match self.record.eaches.iter_mut().find_map(|each| each.next_move(phase, done.has(each.step))) {
+            let next = |each: &mut EachRecord| each.next_move(phase, done.has(each.step), keys.get(&each.step));
+            match self.record.eaches.iter_mut().find_map(next) {
                 Some(Move::Admit(item)) => drop(self.stirred.insert(item)),
                 Some(Move::Done(step)) => self.done(txn, step.into(), Why::default())?,
                 Some(Move::Undone(step)) => self.undone(txn, step.into(), Why::default())?,
@@ -340,7 +377,7 @@ mod tests {
             each.keep_for_undo(index);
         }
         assert!(each.awaits_undo(63) && !each.awaits_undo(62) && !each.awaits_undo(5_000));
-        assert_eq!(std::iter::from_fn(|| each.take_for_undo()).collect::<Vec<_>>(), [999, 63, 8, 7, 0]);
+        assert_eq!(std::iter::from_fn(|| each.take_for_undo(None)).collect::<Vec<_>>(), [999, 63, 8, 7, 0]);
         assert!(each.to_undo.is_empty());
     }
 }

@@ -113,7 +113,7 @@ impl Instance {
     /// Whether all steps of an item were skipped, so that it has ended without a row.
     pub(crate) fn is_all_skipped(&self, txn: &Txn<'_>, item: Item) -> Result<bool, Fault> {
         let each = self.record.each(item.each);
-        let has_ended = each.is_some_and(|each| item.index < each.begun && !each.open.contains(&item.index));
+        let has_ended = each.is_some_and(|each| each.has_begun(item.index) && !each.open.contains(&item.index));
         Ok(has_ended && self.item(txn, item)?.is_none())
     }
 

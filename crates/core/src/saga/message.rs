@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::fault::{Fault, broken};
+use crate::feature::Feature;
 use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::query::{FailureInfo, MessageState, SagaDelivery, SagaMessage, SagaOutput, answer};
 use crate::queue::key::source::{self, Source};
+use crate::queue::lanes::{Lane, LaneKind};
 use crate::queue::lease::LeaseRecord;
 use crate::queue::message::{Content, MessageRecord, StateRecord, StoredMessage};
 use crate::queue::retry::RetryPolicy;
@@ -80,7 +82,11 @@ pub(crate) fn send(
         saga: Some(StepOfMessage { saga: saga.number, step, undo, pivot: pivot && !undo, item }),
         ..MessageRecord::default()
     };
-    put(txn, &name, saga.record.message_priority(undo), message, |txn, source| match own_key {
+    // A worker prefers the queues of undos and later steps. Within one queue, it cannot choose.
+    let earlier = if undo { Steps::first(saga.definition.steps.len()) } else { saga.graph.steps_before(step) };
+    let is_shared = earlier.iter().filter_map(|step| saga.definition.step(step)).any(|step| step.queue == name.name);
+    let lane = if is_shared && txn.header.has(Feature::LaterStepsFirst) { LaneKind::Returned } else { LaneKind::Fresh };
+    put(txn, &name, (saga.record.message_priority(undo), lane), message, |txn, source| match own_key {
         Some(value) => Ok(source::key_of(value)),
         None => {
             Ok(source.key(&Content { headers: headers(txn, saga.number, &saga.record)?, ..Content::default() }, ""))
@@ -93,13 +99,13 @@ pub(crate) fn send(
 pub(crate) fn put(
     txn: &mut Txn<'_>,
     queue: &QueueRef,
-    priority: u8,
+    (priority, lane): Lane,
     message: MessageRecord,
     key: impl FnOnce(&Txn<'_>, Source<'_>) -> Result<String, Fault>,
 ) -> Result<Place, Fault> {
     let id = match txn.queue_id(queue)? {
         Some(id) => id,
-        None => create::by_move(txn, queue),
+        None => create::by_saga(txn, queue)?,
     };
     let queue = txn.queue_mut(id)?;
     if bounds::exceeded_capacity(&queue.config, &queue.record, message.size).is_some() {
@@ -107,7 +113,10 @@ pub(crate) fn put(
     }
     let message =
         MessageRecord { enqueued_at_ms: txn.header.cluster_ms, key: source::in_queue(txn, id, key)?, ..message };
-    enqueue::put_ready(txn, id, priority, message, None)
+    match lane {
+        LaneKind::Fresh => enqueue::put_ready(txn, id, priority, message, None),
+        LaneKind::Returned => enqueue::put_ahead(txn, id, priority, &message),
+    }
 }
 
 /// The bytes that a worker gets: the input or the item, the headers, and the outputs that travel with them.
@@ -200,8 +209,17 @@ pub(crate) fn delivery(txn: &Txn<'_>, of: &StepOfMessage, body: &[u8]) -> Result
     let started_at = Some(Timestamp(saga.record.started_ms));
     let input_checksum = input::checksum(txn, &saga, of.item.is_none().then_some(body))?;
     let (repeats_since, repeats_until) = saga.repeats(txn)?.unzip();
+    let steps_before = saga.graph.steps_before(of.step).len();
     let message = SagaMessage { step: saga.name(of.at())?, undo: of.undo, saga: saga.record.key };
-    Ok(Some(SagaDelivery { message, outputs: found, started_at, repeats_since, repeats_until, input_checksum }))
+    Ok(Some(SagaDelivery {
+        message,
+        outputs: found,
+        started_at,
+        repeats_since,
+        repeats_until,
+        input_checksum,
+        steps_before,
+    }))
 }
 
 /// What has become of a message that its saga no longer waits for.

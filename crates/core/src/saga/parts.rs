@@ -28,6 +28,8 @@ pub(crate) enum Part {
     InputPage(u32),
     /// The [`ExcerptsRecord`](crate::saga::excerpts::ExcerptsRecord) of a step's list.
     Excerpts(u32),
+    /// The [keys of the items](crate::saga::item_keys) of a step's list.
+    ItemKeys(u32),
 }
 
 impl Part {
@@ -42,6 +44,7 @@ impl Part {
             Part::Attempts { at, undo: true } => (6, at.number()),
             Part::InputPage(page) => (7, page.into()),
             Part::Excerpts(step) => (8, step.into()),
+            Part::ItemKeys(step) => (9, step.into()),
         };
         Builder::new(Tag::SagaPart).number(saga).byte(kind).number(number).0
     }

@@ -73,7 +73,7 @@ pub struct SagaStarted {
     /// Whether it had started before.
     #[prost(bool, tag = "1")]
     pub already_started: bool,
-    /// Its phase now. `Compensated` with `already_started: false`: it was cancelled before it could start.
+    /// Its phase now. `Compensated` with `already_started: false`: it was cancelled before it could start, or has failed at once.
     #[prost(enumeration = "SagaPhase", tag = "2")]
     pub phase: i32,
     /// The version of its definition.

@@ -69,6 +69,7 @@ fn owner(view: &dyn View, kind: TimerKind, key: &[u8]) -> Result<TimerOwner, Fau
                 Timer::Resume { queue, .. }
                 | Timer::Redrive { queue, .. }
                 | Timer::KeyDue { queue, .. }
+                | Timer::KeyReview { queue, .. }
                 | Timer::LaneHeads { queue, .. } => return Ok(TimerOwner::Queue(queue.0)),
                 Timer::EventId { topic, .. } => return Ok(TimerOwner::Topic(topic)),
                 Timer::SagaDeadline { saga, .. } | Timer::SagaWait { saga, .. } | Timer::SagaRetention { saga, .. } => {

@@ -147,6 +147,7 @@ fn fire_timer(txn: &mut Txn<'_>, key: &[u8], value: &[u8]) -> Result<(), Fault> 
         Timer::EventId { topic, number, .. } => event_id::fire(txn, topic, number, text(key, value)?),
         Timer::Redrive { due, queue } => redrive::run::fire(txn, queue, due),
         Timer::KeyDue { queue, number, .. } => key::record::fire(txn, queue, number, text(key, value)?),
+        Timer::KeyReview { queue, .. } => key::review::fire(txn, queue),
         Timer::LaneHeads { queue, .. } => key::heads::fire(txn, queue),
         Timer::SagaDeadline { due, saga } => saga::clock::fire_deadline(txn, saga, due),
         Timer::SagaWait { due, saga, step } => saga::clock::fire_wait(txn, saga, step, due),

@@ -26,10 +26,12 @@ pub(crate) enum Timer {
     SagaRetention { due: u64, saga: u64 },
     /// The redrive of a queue goes on.
     Redrive { due: u64, queue: QueueId },
-    /// A key has credit again. The number tells the timers of a queue's keys apart; the timer's value is the key.
+    /// A key has credit again, or its hold ends. The number tells the timers of a queue's keys apart; the timer's value is the key.
     KeyDue { due: u64, queue: QueueId, number: u64 },
     /// The heads of a queue's returned lanes go on over deleted entries.
     LaneHeads { due: u64, queue: QueueId },
+    /// The review of a queue's held keys goes on.
+    KeyReview { due: u64, queue: QueueId },
 }
 
 const MESSAGE_DUE: u8 = 1;
@@ -44,6 +46,7 @@ const SAGA_RETENTION: u8 = 11;
 const REDRIVE: u8 = 15;
 const KEY_DUE: u8 = 16;
 const LANE_HEADS: u8 = 17;
+const KEY_REVIEW: u8 = 18;
 
 impl Timer {
     /// When it fires, on cluster time.
@@ -60,6 +63,7 @@ impl Timer {
             | Timer::SagaRetention { due, .. }
             | Timer::KeyDue { due, .. }
             | Timer::LaneHeads { due, .. }
+            | Timer::KeyReview { due, .. }
             | Timer::Redrive { due, .. } => *due,
         }
     }
@@ -78,6 +82,7 @@ impl Timer {
             | Timer::EventId { .. }
             | Timer::KeyDue { .. }
             | Timer::LaneHeads { .. }
+            | Timer::KeyReview { .. }
             | Timer::Redrive { .. } => None,
         }
     }
@@ -101,6 +106,7 @@ impl Timer {
             Timer::Redrive { queue, .. } => return of_queue(REDRIVE, queue, 0),
             Timer::KeyDue { queue, number, .. } => return of_queue(KEY_DUE, queue, number),
             Timer::LaneHeads { queue, .. } => return of_queue(LANE_HEADS, queue, 0),
+            Timer::KeyReview { queue, .. } => return of_queue(KEY_REVIEW, queue, 0),
             Timer::MessageTtl { place, .. } => (MESSAGE_TTL, place),
             Timer::DedupWindow { place, .. } => (DEDUP_WINDOW, place),
             Timer::RetainedOutcome { place, .. } => (RETAINED_OUTCOME, place),
@@ -135,6 +141,7 @@ impl Timer {
             REDRIVE => Some(Timer::Redrive { due, queue }),
             KEY_DUE => Some(Timer::KeyDue { due, queue, number: sequence }),
             LANE_HEADS => Some(Timer::LaneHeads { due, queue }),
+            KEY_REVIEW => Some(Timer::KeyReview { due, queue }),
             MESSAGE_TTL => Some(Timer::MessageTtl { due, place }),
             DEDUP_WINDOW => Some(Timer::DedupWindow { due, place }),
             RETAINED_OUTCOME => Some(Timer::RetainedOutcome { due, place }),

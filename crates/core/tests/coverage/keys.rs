@@ -7,7 +7,7 @@ use crate::harness::Machine;
 use crate::model::{Message, Queue, State};
 
 /// All that they should meet.
-pub(crate) const ALL: [&str; 24] = [
+pub(crate) const ALL: [&str; 27] = [
     "blocked messages with keys",
     "copies of events with keys",
     "dead letters with keys",
@@ -19,9 +19,12 @@ pub(crate) const ALL: [&str; 24] = [
     "keys by group",
     "keys by tag",
     "keys found held at their turn",
+    "keys held by a worker",
     "keys held by their leases",
     "keys held by their rate",
+    "keys paused for a time",
     "keys remembered for their credit",
+    "keys that are probed",
     "keys that offer a part",
     "keys without key_by",
     "lost leases with keys",
@@ -56,6 +59,12 @@ pub(super) fn met(machine: &Machine, queue: &Queue) -> Vec<&'static str> {
         ("keys by group", is_named && key_by == "group"),
         ("keys by tag", is_named && key_by.starts_with("tag:")),
         ("keys found held at their turn", queue.keys.found_held > 0),
+        ("keys held by a worker", is_held(KeyHoldReason::Unavailable)),
+        ("keys paused for a time", queue.keys.known.values().any(|key| key.paused_until.is_some())),
+        (
+            "keys that are probed",
+            queue.keys.known.values().any(|key| key.probing_until.is_some() && key.held_until.is_none()),
+        ),
         ("keys held by their leases", is_held(KeyHoldReason::MaxLeased)),
         ("keys held by their rate", is_held(KeyHoldReason::Rate)),
         ("keys remembered for their credit", queue.keys.known.keys().any(|name| !queue.key_names().contains(name))),

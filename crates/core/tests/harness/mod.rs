@@ -225,8 +225,10 @@ impl Machine {
         }
         let lease_now = self.model.clock.lease;
         for (handle, delivery) in handles.iter().zip(&deliveries) {
-            let queue = self.model.queues.iter_mut().find(|queue| queue.id == Some(handle.place.queue));
-            let queue = queue.ok_or("a delivery of no queue")?;
+            let index = self.model.queues.iter().position(|queue| queue.id == Some(handle.place.queue));
+            let index = index.ok_or("a delivery of no queue")?;
+            let lease_counted = self.model.counts_lease(index, handle.place.sequence);
+            let queue = &mut self.model.queues[index];
             let (name, settings) = (queue.name.clone(), &queue.settings);
             let has_limits = settings.max_leased() > 0 || settings.dispatch_rate_milli() > 0;
             let limited = has_limits || queue.has_keys() || !settings.dependency_names().is_empty();
@@ -247,6 +249,8 @@ impl Machine {
                 priority: message.priority,
                 limited,
                 own_limits_only,
+                lease_counted,
+                holds_key: self.model.holds_keys && message.key.as_ref().is_some_and(|key| !key.is_empty()),
                 saga: None,
                 progress: bytes::Bytes::new(),
                 first_enqueued_at: message.first_enqueued_at.map(Timestamp),
@@ -512,6 +516,12 @@ impl Machine {
                 .messages
                 .iter()
                 .filter(|message| message.look() == state && message.passes(filter))
+                .filter(|message| {
+                    filter
+                        .key
+                        .as_ref()
+                        .is_none_or(|key| message.key == filter.key || self.model.came_with_key(message, key))
+                })
                 .map(|message| message.info(&queue.name, queue.id.unwrap_or_default()))
                 .collect();
             equal("peek", &expected, &shown)?;
@@ -530,6 +540,8 @@ impl Machine {
                 let info = message.info(&queue.name, 0);
                 let group = Filter { group: info.group.clone(), ..any.clone() };
                 self.compare_peek(queue, &group, limit)?;
+                let key = Filter { key: info.key.clone().or(Some("acme".into())), ..any.clone() };
+                self.compare_peek(queue, &key, limit)?;
                 let priority = Filter { priority: Some(info.place.priority), ..any.clone() };
                 self.compare_peek(queue, &priority, limit)?;
                 let tags =

@@ -1,5 +1,6 @@
 //! Keys, where the golden scripts `keys_*` and the random stories do not reach: large numbers, and sagas.
 
+mod changes;
 mod cost;
 mod sagas;
 mod sizes;
@@ -27,6 +28,7 @@ fn each_bug_is_caught() -> std::io::Result<()> {
         (Bug::KeyForgottenEarly, "golden::keys_keep_their_credit"),
         (Bug::SecondTurn, "golden::keys_take_turns"),
         (Bug::OfferedSurvivesPurge, "golden::keys_outlive_a_purge"),
+        (Bug::KeyHoldLifted, "golden::keys_are_held_by_workers"),
     ];
     crate::planting::are_caught(Bug::OF_KEYS, &caught)
 }
@@ -45,7 +47,7 @@ fn sold_by(seller: impl ToString) -> Enqueue {
 }
 
 fn rule(name: &str, key: &str, rule: KeyRule) -> Command {
-    Command::PutKeyRule(PutKeyRule { queue: Some(queue(name)), key: key.into(), rule, replace: false })
+    Command::PutKeyRule(PutKeyRule { queue: Some(queue(name)), key: key.into(), rule, ..PutKeyRule::default() })
 }
 
 fn paused(is_paused: bool) -> KeyRule {

@@ -2,6 +2,7 @@
 
 use ticketrail_core::command::{
     Ack, DeleteKeyRule, Failure, PutSaga, SagaChange, SagaDefinition, SagaStep, SagaVerb, SetNamespace, StartSaga,
+    UseFormat,
 };
 use ticketrail_core::query::{KeyHold, KeyHoldReason, MessageState, SagaPhase};
 use ticketrail_core::reply::{SagaOutcome, SagaResult};
@@ -166,6 +167,85 @@ fn each_item_and_its_undo_have_a_key_of_their_own() {
             assert_eq!(sorted(keys(&shop, "label.undo")), expected);
         }
     }
+}
+
+#[test]
+fn the_items_of_a_held_key_leave_places_to_the_others_in_both_directions() {
+    let mut shop = shop([each("input", sends("label", "item")), vec![sends("pay", "")]].concat());
+    let lines = [vec!["held"; 50], vec!["a"; 70], vec!["b"; 3], vec!["held"; 50]].concat();
+    for name in ["label", "label.undo"] {
+        shop.does(rule(name, "held", paused(true)));
+    }
+    assert_eq!(start(&mut shop, "o-1", &format!("{lines:?}")), Ok(()));
+    let work_off = |shop: &mut Shop, name| -> Vec<String> {
+        let deliveries = std::iter::repeat_with(|| shop.works(name)).take_while(|some| !some.is_empty()).flatten();
+        deliveries.map(|delivery| delivery.saga.expect("a step").message.step).collect()
+    };
+    let held: Vec<_> = (0..50).chain(123..173).map(|index| format!("label[{index}]")).collect();
+
+    assert_eq!((work_off(&mut shop, "label").len(), keys(&shop, "label").len()), (73, 32));
+    shop.does(rule("label", "held", paused(false)));
+    assert_eq!(work_off(&mut shop, "label"), held);
+
+    settle(&mut shop, "pay", Verdict::Reject(Failure::default()));
+    assert_eq!(work_off(&mut shop, "label.undo").len(), 73);
+    shop.does(rule("label.undo", "held", paused(false)));
+    assert_eq!(work_off(&mut shop, "label.undo"), held.into_iter().rev().collect::<Vec<_>>());
+    assert_eq!(shop.phase("o-1"), Some(SagaPhase::Compensated));
+}
+
+#[test]
+fn only_the_items_that_were_done_out_of_order_are_undone() {
+    let mut shop = shop(each("input", sends("label", "item")));
+    shop.does(rule("label", "held", paused(true)));
+    assert_eq!(start(&mut shop, "o-1", &format!("{:?}", [vec!["held"; 40], vec!["a", "b"]].concat())), Ok(()));
+    assert_eq!(shop.works("label").len(), 2);
+    shop.waits(60_000);
+    assert_eq!(keys(&shop, "label.undo"), ["b", "a"]);
+    shop.works("label.undo");
+    assert_eq!(shop.phase("o-1"), Some(SagaPhase::Compensated));
+}
+
+#[test]
+fn the_queues_that_a_saga_creates_have_the_keys_of_their_namespace() {
+    for (format, expected, limit) in [(11, "-", 0), (12, "acme", 1)] {
+        let mut shop = Shop::in_format(UseFormat { format });
+        let defaults = Some(QueueSettings { key_max_leased: Some(1), max_depth: Some(7), ..by_seller() });
+        shop.does(Command::SetNamespace(SetNamespace { namespace: "shop".into(), defaults, auto_create: None }));
+        shop.puts(definition(vec![sends("label", ""), sends("pay", "")])).expect("a definition");
+        assert_eq!(start(&mut shop, "o-1", ""), Ok(()));
+        assert_eq!(keys(&shop, "label"), [expected]);
+        shop.works("label");
+        settle(&mut shop, "pay", Verdict::Reject(Failure::default()));
+        assert_eq!(keys(&shop, "label.undo"), [expected]);
+        let settings = shop.info("label.undo").settings;
+        assert_eq!((settings.key_max_leased(), settings.max_depth()), (limit, 1_000_000));
+    }
+}
+
+#[test]
+fn in_a_shared_queue_an_order_finishes_before_new_ones_begin() {
+    for settings in [by_seller(), QueueSettings::default()] {
+        let mut shop = Shop::empty();
+        shop.creates("all", settings);
+        let steps = ["reserve", "pay"].map(|name| SagaStep { queue: "all".into(), undo: "all".into(), ..step(name) });
+        shop.puts(definition(steps.into())).expect("a definition");
+        for number in 1..=20 {
+            assert_eq!(start(&mut shop, &format!("o-{number}"), ""), Ok(()));
+        }
+        for verdict in [output(""), Verdict::Reject(Failure::default()), output("")] {
+            settle(&mut shop, "all", verdict);
+        }
+        assert_eq!(shop.phase("o-1"), Some(SagaPhase::Compensated));
+    }
+}
+
+#[test]
+fn a_delivery_counts_the_steps_before_it_with_those_of_lists() {
+    let mut shop = shop([vec![sends("pay", "")], each("input", sends("label", "")), vec![sends("ship", "")]].concat());
+    assert_eq!(start(&mut shop, "o-1", "[1]"), Ok(()));
+    let counts = ["pay", "label", "ship"].map(|name| shop.works(name).remove(0).saga.expect("a step").steps_before);
+    assert_eq!(counts, [0, 1, 3]);
 }
 
 #[test]

@@ -81,6 +81,7 @@ impl Model {
             self.keep_credit(index);
         }
         self.queues[index].settings = settings;
+        self.review_held_keys(index, &changes);
         self.queues[index].set += 1;
         self.forget_probes();
         Ok(self.changed(index))

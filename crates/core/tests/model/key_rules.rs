@@ -13,51 +13,80 @@ use super::{Answer, Model, invalid};
 
 impl Model {
     pub(super) fn put_key_rule(&mut self, put: &PutKeyRule) -> Answer {
-        let new = put.rule;
-        for (field, value, range) in [
-            ("weight", new.weight.map(u64::from), 1..=1_000),
-            ("max_leased", new.max_leased, 0..=1_000_000),
-            ("rate", new.rate_milli, 0..=1_000_000_000),
-            ("burst", new.burst, 0..=1_000_000),
-        ] {
-            if value.is_some_and(|value| !range.contains(&value)) {
-                return Err(invalid(field));
+        for (_, new) in put.changes() {
+            for (field, value, range) in [
+                ("weight", new.weight.map(u64::from), 1..=1_000),
+                ("max_leased", new.max_leased, 0..=1_000_000),
+                ("rate", new.rate_milli, 0..=1_000_000_000),
+                ("burst", new.burst, 0..=1_000_000),
+            ] {
+                if value.is_some_and(|value| !range.contains(&value)) {
+                    return Err(invalid(field));
+                }
             }
         }
-        let (index, name) = (self.wanted(&put.queue)?, key_of(&put.key));
+        let index = self.wanted(&put.queue)?;
         if !self.queues[index].has_keys() {
             return Err(invalid("queue"));
         }
-        let old = self.queues[index].keys.rules.get(&name).copied().unwrap_or_default();
-        let kept = if put.replace { KeyRule::default() } else { old };
-        let rule = KeyRule {
-            weight: new.weight.or(kept.weight),
-            max_leased: new.max_leased.or(kept.max_leased),
-            rate_milli: new.rate_milli.or(kept.rate_milli),
-            burst: new.burst.or(kept.burst),
-            max_depth: new.max_depth.or(kept.max_depth),
-            paused: (new.paused.or(old.paused) == Some(true)).then_some(true),
-        };
-        self.set_key_rule(index, &name, rule);
+        for (value, new) in put.changes() {
+            let name = key_of(value);
+            let old = self.queues[index].keys.rules.get(&name).copied().unwrap_or_default();
+            let kept = if put.replace { KeyRule::default() } else { old };
+            let until = (new.paused() && put.pause_for_ms > 0).then_some(self.clock.cluster + put.pause_for_ms);
+            let rule = KeyRule {
+                weight: new.weight.or(kept.weight),
+                max_leased: new.max_leased.or(kept.max_leased),
+                rate_milli: new.rate_milli.or(kept.rate_milli),
+                burst: new.burst.or(kept.burst),
+                max_depth: new.max_depth.or(kept.max_depth),
+                paused: (new.paused.or(old.paused) == Some(true) && until.is_none()).then_some(true),
+            };
+            self.set_key_rule(index, &name, rule, new.paused, until);
+        }
         Ok(self.changed(index))
     }
 
     pub(super) fn delete_key_rule(&mut self, delete: &DeleteKeyRule) -> Answer {
         let (index, name) = (self.wanted(&delete.queue)?, key_of(&delete.key));
         let count = self.queues[index].keys.rules.contains_key(&name).into();
-        self.set_key_rule(index, &name, KeyRule::default());
+        self.set_key_rule(index, &name, KeyRule::default(), Some(false), None);
         Ok(Answered::KeyRuleDeleted(Removed { count }))
     }
 
-    fn set_key_rule(&mut self, index: usize, name: &str, rule: KeyRule) {
+    /// `paused`: whether the command pauses or resumes the key; `until`: when that pause ends.
+    fn set_key_rule(&mut self, index: usize, name: &str, rule: KeyRule, paused: Option<bool>, until: Option<u64>) {
         let queue = &mut self.queues[index];
-        if queue.keys.rules.get(name).copied().unwrap_or_default() == rule {
+        let mut key = queue.keys.known.get(name).cloned().unwrap_or_default();
+        let before = (queue.keys.rules.get(name).copied().unwrap_or_default(), key.paused_until, key.probing_until);
+        if paused.is_some() {
+            key.paused_until = until;
+        }
+        if paused == Some(false) {
+            (key.held_until, key.probing_until) = (None, None);
+        }
+        if before == (rule, key.paused_until, key.probing_until) {
             return;
         }
+        queue.keys.known.insert(name.into(), key);
         queue.accrue(name, self.clock.lease, 0);
         queue.keys.rules.insert(name.into(), rule);
         queue.keys.rules.retain(|_, rule| *rule != KeyRule::default());
         queue.review(name, &self.clock);
+    }
+
+    /// An update that names a setting of keys reviews the held ones, by name. No story has more keys than one page.
+    pub(super) fn review_held_keys(&mut self, index: usize, changes: &QueueSettings) {
+        let limits = [changes.key_max_leased, changes.key_rate_milli, changes.key_burst, changes.key_max_depth];
+        if !self.holds_keys || (changes.key_by.is_none() && limits == [None; 4]) {
+            return;
+        }
+        let queue = &mut self.queues[index];
+        for name in queue.key_names() {
+            if queue.ready_of(&name) > 0 && queue.offered_by(&name) == 0 {
+                queue.review(&name, &self.clock);
+            }
+        }
     }
 }
 
@@ -115,10 +144,11 @@ impl Queue {
         })
     }
 
-    /// The keys with messages or a rule, by name.
+    /// The keys with messages, a rule or a hold, by name.
     pub(crate) fn key_names(&self) -> BTreeSet<String> {
         let of_messages = self.messages.iter().filter_map(|message| message.key.clone());
-        of_messages.chain(self.keys.rules.keys().cloned()).collect()
+        let held = self.keys.known.keys().filter(|name| self.held_until(name).is_some());
+        of_messages.chain(self.keys.rules.keys().chain(held).cloned()).collect()
     }
 
     fn ready_of(&self, name: &str) -> u64 {
@@ -143,7 +173,7 @@ impl Queue {
             stats.held_keys += u64::from(ready > 0 && offered == 0);
             stats.held_messages += ready - offered;
             stats.rules += u64::from(rule.is_some());
-            stats.paused_keys += u64::from(rule.is_some_and(KeyRule::paused));
+            stats.paused_keys += u64::from(self.key_limits(&name).paused);
         }
         Some(stats)
     }
@@ -154,8 +184,9 @@ impl Queue {
         let timer = self.keys.known.get(name).and_then(|key| key.timer).map(|(due, _)| Timestamp(due));
         let waits_for = if timer.is_some() { KeyHoldReason::Rate } else { KeyHoldReason::MaxLeased };
         let reason = self.room(name, lease_now).err().or((self.offered_by(name) == 0).then_some(waits_for))?;
-        let more_at = timer.filter(|_| reason == KeyHoldReason::Rate);
-        (reason == KeyHoldReason::Paused || self.ready_of(name) > 0).then(|| KeyHold {
+        let until = self.held_until(name).filter(|_| !self.keys.rules.get(name).is_some_and(KeyRule::paused));
+        let more_at = until.map(Timestamp).or(timer.filter(|_| reason == KeyHoldReason::Rate));
+        (reason == KeyHoldReason::Paused || until.is_some() || self.ready_of(name) > 0).then(|| KeyHold {
             key: name.into(),
             reason,
             more_at,

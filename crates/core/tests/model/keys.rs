@@ -6,8 +6,8 @@ use std::hash::Hasher as _;
 
 use siphasher::sip128::{Hasher128 as _, SipHasher13};
 use ticketrail_core::Space;
-use ticketrail_core::command::KeyRule;
-use ticketrail_core::query::{KeyHoldReason, KeyLimits};
+use ticketrail_core::command::{KeyRule, Verdict};
+use ticketrail_core::query::{KeyHoldReason, KeyLimits, LimitKind};
 use ticketrail_history::rules::clock::Clock;
 
 use super::Model;
@@ -46,6 +46,12 @@ pub(crate) struct Key {
     pub(crate) timer: Option<(u64, u64)>,
     /// By priority: deliveries made while it had both new and returned messages.
     contested: [u64; 10],
+    /// When each of these ends. Only a review notices that it has.
+    pub(crate) paused_until: Option<u64>,
+    pub(crate) held_until: Option<u64>,
+    pub(crate) probing_until: Option<u64>,
+    /// How long the next failed probe holds it, unless its worker names a delay.
+    backoff: u64,
 }
 
 /// What a receive finds next in a queue.
@@ -104,7 +110,8 @@ impl Queue {
             rate_milli: limit(rule.rate_milli, self.settings.key_rate_milli),
             burst: limit(rule.burst, self.settings.key_burst),
             max_depth: limit(rule.max_depth, self.settings.key_max_depth),
-            paused: rule.paused == Some(true),
+            paused: rule.paused == Some(true)
+                || self.keys.known.get(name).is_some_and(|key| key.paused_until.is_some()),
         }
     }
 
@@ -120,12 +127,20 @@ impl Queue {
         let slots = if limits.max_leased == 0 { u64::MAX } else { limits.max_leased.saturating_sub(leased) };
         let credit = self.keys.known.get(name).and_then(|key| key.credit);
         let paid = self.key_rate(name).map_or(u64::MAX, |rate| saved(rate, credit, lease_now) / MESSAGE);
+        let is_unavailable = self.keys.known.get(name).is_some_and(|key| key.probing_until.is_some());
+        let slots = if is_unavailable { u64::from(leased == 0 && self.held_until(name).is_none()) } else { slots };
         match (limits.paused, slots, paid) {
             (true, _, _) => Err(KeyHoldReason::Paused),
+            (false, 0, _) if is_unavailable => Err(KeyHoldReason::Unavailable),
             (false, 0, _) => Err(KeyHoldReason::MaxLeased),
             (false, _, 0) => Err(KeyHoldReason::Rate),
             (false, _, _) => Ok(slots.min(paid)),
         }
+    }
+
+    /// When the pause of a key ends, or else its hold.
+    pub(super) fn held_until(&self, name: &str) -> Option<u64> {
+        self.keys.known.get(name).and_then(|key| key.paused_until.or(key.held_until))
     }
 
     /// Brings the credit of a key up to date, less so many messages.
@@ -138,6 +153,10 @@ impl Queue {
     /// The four steps of a review.
     pub(super) fn review(&mut self, name: &str, clock: &Clock) {
         self.accrue(name, clock.lease, 0);
+        let key = self.keys.known.entry(name.into()).or_default();
+        for end in [&mut key.paused_until, &mut key.held_until, &mut key.probing_until] {
+            end.take_if(|end| *end <= clock.cluster);
+        }
         let ready: Vec<u8> = self.of_key(name).filter(|m| m.is_ready()).map(|message| message.priority).collect();
         let (room, rate) = (self.room(name, clock.lease), self.key_rate(name));
         let is_empty = self.of_key(name).next().is_none();
@@ -168,6 +187,7 @@ impl Queue {
             }
             (_, _) => None,
         };
+        let due = [due, key.paused_until, key.held_until, key.probing_until].into_iter().flatten().min();
         if due != key.timer.map(|(due, _)| due) {
             keys.timers += 1;
             key.timer = due.map(|due| (due, keys.timers));
@@ -255,6 +275,45 @@ impl Queue {
 }
 
 impl Model {
+    /// "A key that is unavailable": what the verdict on a leased message does to its key.
+    pub(super) fn tell_key(&mut self, index: usize, sequence: u64, verdict: &Verdict) {
+        let (now, queue) = (self.clock.cluster, &mut self.queues[index]);
+        let Some(message) = queue.message(sequence).filter(|_| self.holds_keys) else { return };
+        let Some(name) = message.key.clone().filter(|name| !name.is_empty()) else { return };
+        let was_held = message.holds > 0;
+        let key = queue.keys.known.entry(name.clone()).or_default();
+        let is_held = key.held_until > Some(now);
+        let is_probe = !is_held && key.probing_until > Some(now);
+        key.held_until = match verdict {
+            Verdict::Unavailable(it) if is_held => key.held_until.max(Some(now + it.delay_ms)),
+            Verdict::Unavailable(it) if is_probe || it.delay_ms > 0 || !was_held => {
+                let backoff = if is_probe { key.backoff } else { 1_000 };
+                key.backoff = (backoff * 2).min(8_000);
+                Some(now + if it.delay_ms > 0 { it.delay_ms } else { backoff })
+            }
+            Verdict::Unavailable(_) | Verdict::Release(_) | Verdict::Extend(_) => return,
+            _ if !is_probe => return,
+            Verdict::Ack(_) | Verdict::Retry(_) | Verdict::Reject(_) | Verdict::NoEffect(_) => None,
+        };
+        key.probing_until = key.held_until.map(|until| until + 60_000);
+        queue.review(&name, &self.clock);
+    }
+
+    /// Whether a message is a dead letter that would get this key in the queue that it came from.
+    pub(crate) fn came_with_key(&self, message: &Message, value: &str) -> bool {
+        let source = message.dead_letter.as_ref().and_then(|dead| self.queue(&dead.source));
+        let source = source.map(|index| &self.queues[index]).filter(|queue| !queue.settings.key_by().is_empty());
+        source.and_then(|queue| queue.key_for(message)) == Some(key_of(value))
+    }
+
+    /// Whether a `max_leased` counts the lease of a message.
+    pub(crate) fn counts_lease(&self, index: usize, sequence: u64) -> bool {
+        let queue = &self.queues[index];
+        let key = queue.message(sequence).and_then(|message| message.key.as_ref());
+        key.is_some_and(|name| queue.key_limits(name).max_leased > 0)
+            || self.limits(index).iter().any(|limit| limit.kind == LimitKind::Leases)
+    }
+
     /// Reviews the key of a message, if it has one.
     pub(super) fn review(&mut self, index: usize, sequence: u64) {
         let queue = &mut self.queues[index];

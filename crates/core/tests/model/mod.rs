@@ -81,6 +81,8 @@ pub(crate) struct Model {
     keeps_policies: bool,
     /// Whether a dead letter keeps when it was first enqueued.
     pub(crate) keeps_reports: bool,
+    /// Whether workers can hold keys, and an update reviews the held ones.
+    pub(crate) holds_keys: bool,
     /// After this cluster time, what is finished while a queue is idle does not count for its rate. `None`: it counts.
     busy_rates_after: Option<u64>,
 }
@@ -168,6 +170,7 @@ impl Model {
         if answer.is_ok() {
             self.counts_causes |= command.format() >= 3;
             self.keeps_policies |= command.format() >= 9;
+            self.holds_keys |= command.format() >= 12;
             self.keeps_reports |= command.format() >= 11;
             if command.format() >= 4 {
                 self.busy_rates_after.get_or_insert(self.clock.cluster);

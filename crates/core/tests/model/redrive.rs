@@ -225,7 +225,10 @@ impl Model {
         let mut found: Vec<u64> = Vec::new();
         for message in &self.queues[index].messages {
             let is_purged = message.lease().is_some_and(|lease| lease.purged);
-            if (redrive.range.0..=redrive.range.1).contains(&message.sequence) && message.matches(&filter) && !is_purged
+            if (redrive.range.0..=redrive.range.1).contains(&message.sequence)
+                && message.matches(&filter)
+                && filter.key.as_ref().is_none_or(|key| self.came_with_key(message, key))
+                && !is_purged
             {
                 found.push(message.sequence);
             }

@@ -169,7 +169,7 @@ pub(crate) fn choose(definition: &mut SagaDefinition, choices: &[Choice]) {
                 queue: QUEUES[inner.queue].into(),
                 undo: inner.undo.filter(|_| can_be_undone).map_or("", |undo| UNDO_QUEUES[undo]).into(),
                 when: inner.when.as_ref().map(|when| when.text(&readable, true)).unwrap_or_default(),
-                key: if choice.key > 3 { "item.n".into() } else { key.clone() },
+                key: if choice.key > 3 { "item.store".into() } else { key.clone() },
                 optional: inner.optional,
                 window_ms: inner.window_s * 1_000,
                 retry: inner.attempts.map(attempts),
@@ -188,10 +188,10 @@ fn attempts(count: u32) -> RetryPolicy {
 
 /// A list of lines. Some are equal but for their number, and some have spaces that must travel.
 pub(crate) fn lines(count: usize) -> String {
-    let line = |n: usize| match n % 3 {
-        0 => format!(r#"{{"n":{n}}}"#),
-        1 => format!(r#"{{ "n": {n}, "gift": true }}"#),
-        _ => format!(r#"{{"n":{n},"gift":false}}"#),
+    let line = |n: usize| match (n % 3, n / 16) {
+        (0, store) => format!(r#"{{"n":{n},"store":{store}}}"#),
+        (1, store) => format!(r#"{{ "n": {n}, "store": {store}, "gift": true }}"#),
+        (_, store) => format!(r#"{{"n":{n},"store":{store},"gift":false}}"#),
     };
     format!("[{}]", (0..count).map(line).collect::<Vec<_>>().join(", "))
 }

@@ -33,6 +33,8 @@ pub(crate) struct Now {
     pub(crate) knows_orders: bool,
     /// It uses one in which only an operator gives up a step.
     pub(crate) gives_up_explicitly: bool,
+    /// It uses a format in which the keys of a list's items share its places.
+    pub(crate) keys_share_places: bool,
 }
 
 /// How long a worker may go on when its work is not wanted any more.
@@ -349,7 +351,8 @@ impl Saga {
                 // "An empty list skips the step."
                 Ok(list) if list.is_empty() => self.skip(name),
                 Ok(list) => {
-                    let items = Items { list, nth: self.items.len(), ..Items::default() };
+                    let keys = self.item_keys(name, &list, now);
+                    let items = Items { list, keys, nth: self.items.len(), ..Items::default() };
                     self.items.insert(name.to_owned(), items);
                 }
                 Err(_) => self.cannot_be_read(name, now),

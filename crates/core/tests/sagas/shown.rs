@@ -1,7 +1,7 @@
 //! What queries may show of items, of skipped and cancelled steps, and of failed attempts.
 
 use ticketrail_core::command::SagaKey;
-use ticketrail_core::query::{HaltCause, SagaEventKind, SagaInfo, SagaPhase, SagaStepInfo, SagaStepState};
+use ticketrail_core::query::{HaltCause, SagaEventKind, SagaInfo, SagaItem, SagaPhase, SagaStepInfo, SagaStepState};
 use ticketrail_core::{Answer, Query};
 
 use crate::sagas::compare::equal;
@@ -13,15 +13,21 @@ impl World {
     pub(crate) fn info_with_items(&self, saga: &SagaKey) -> Result<Option<SagaInfo>, String> {
         let Some(mut info) = self.info(saga)? else { return Ok(None) };
         for each in info.steps.clone() {
-            let begun = each.items.map_or(0, |items| items.begun);
-            let mut next = Some(0);
-            while let Some(from) = next.filter(|from| *from < begun) {
-                let (step, limit) = (each.name.clone(), (begun - from).min(25) as usize);
-                let query = Query::SagaItems { saga: saga.clone(), step, from, limit, with_payloads: true };
+            let begun = each.items.map_or(0, |items| items.begun as usize);
+            // With keys, they need not be the first of the list.
+            let is_pending = |item: &SagaItem| item.steps.iter().all(|step| step.state == SagaStepState::Pending);
+            let (mut next, mut items) = (Some(0), Vec::new());
+            while let Some(from) = next.filter(|_| items.iter().filter(|item| !is_pending(item)).count() < begun) {
+                let step = each.name.clone();
+                let query = Query::SagaItems { saga: saga.clone(), step, from, limit: 25, with_payloads: true };
                 let Answer::SagaItems(Some(page)) = self.ask(&query)? else { return Err("expected items".into()) };
-                info.steps.extend(page.items.into_iter().flat_map(|item| item.steps));
+                items.extend(page.items);
                 next = page.next;
             }
+            items.sort_by_key(is_pending);
+            items.truncate(begun);
+            items.sort_by_key(|item| item.index);
+            info.steps.extend(items.into_iter().flat_map(|item| item.steps));
         }
         Ok(Some(info))
     }
@@ -56,8 +62,8 @@ pub(crate) fn items(saga: &Saga, step: &SagaStepInfo) -> Result<(), String> {
         shown.sort_by_key(|step| !saga.stuck.contains(step));
         shown.truncate(OPEN_ITEMS);
         open.retain(|step| shown.contains(step));
-        let done = (0..items.begun).filter(|index| saga.has_passed(each, *index)).count();
-        (items.list.len(), items.begun, Some(done).filter(|_| is_running), open)
+        let done = items.begun.iter().filter(|index| saga.has_passed(each, **index)).count();
+        (items.list.len(), items.begun.len(), Some(done).filter(|_| is_running), open)
     });
     let shown = step.items.as_ref().map(|items| {
         let open: Vec<String> = items.open.iter().map(|step| step.name.clone()).collect();

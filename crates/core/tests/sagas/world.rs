@@ -206,7 +206,14 @@ impl World {
         let Answer::Clock(clock) = self.ask(&Query::Clock)? else { return Err("expected the clock".into()) };
         let knows_orders = self.now.knows_orders || command.format() >= ORDERS_FORMAT;
         let gives_up_explicitly = self.now.gives_up_explicitly || command.format() >= GIVE_UP_FORMAT;
-        self.now = Now { cluster: clock.cluster.0, lease: clock.lease.0, knows_orders, gives_up_explicitly };
+        let keys_share_places = self.now.keys_share_places || command.format() >= 12;
+        self.now = Now {
+            cluster: clock.cluster.0,
+            lease: clock.lease.0,
+            knows_orders,
+            gives_up_explicitly,
+            keys_share_places,
+        };
         let reply = outcome.replies.into_iter().next().ok_or("no reply")?;
         let answered = reply.map(|reply| reply.answered.unwrap_or(Answered::SessionClosed(Default::default())));
         self.explain(&command, &answered)?;

@@ -1,19 +1,28 @@
 //! Stories of queues with keys.
 
 use proptest::prelude::*;
-use ticketrail_core::command::{Ack, Command, Content, DeleteKeyRule, KeyRule, PutKeyRule, QueueSettings, Verdict};
+use ticketrail_core::command::{
+    Ack, Command, Content, DeleteKeyRule, KeyRule, KeyRuleChange, PutKeyRule, QueueSettings, Unavailable, Verdict,
+};
 
 use super::chance::{clock_move, message, pick, receive, scene, verdict};
 use super::dependencies::held_back;
-use super::redrives::redrive_act;
+use super::redrives::{Only, RedriveAct, redrive_act};
 use super::topics::{TopicAct, event};
 use super::{Act, Aim, ClockMove, NewMessage, NewTime, Scene, Settling, Which, queue};
 
 /// What is done to the rule of a key.
 #[derive(Debug, Clone)]
 pub(crate) enum KeyAct {
-    Put { queue: u8, key: u8, rule: KeyRule, replace: bool },
+    Put {
+        queue: u8,
+        key: u8,
+        rule: KeyRule,
+        replace: bool,
+    },
     Delete(u8, u8),
+    /// Two keys are paused, for so many milliseconds.
+    PauseTwo(u8, [u8; 2], u64),
 }
 
 /// The values of headers, then one of them as its hash, then what only tags and groups have.
@@ -39,8 +48,24 @@ pub(super) fn sold_by(seller: u8, mut content: Content) -> Content {
 impl KeyAct {
     pub(crate) fn command(&self) -> Command {
         match *self {
-            KeyAct::Put { queue: pick, key, rule, replace } => {
-                Command::PutKeyRule(PutKeyRule { queue: Some(queue(pick)), key: value(key), rule, replace })
+            KeyAct::Put { queue: pick, key, rule, replace } => Command::PutKeyRule(PutKeyRule {
+                queue: Some(queue(pick)),
+                key: value(key),
+                rule,
+                replace,
+                ..PutKeyRule::default()
+            }),
+            KeyAct::PauseTwo(pick, keys, pause_for_ms) => {
+                let ([key, other], rule) = (keys.map(value), KeyRule { paused: Some(true), ..KeyRule::default() });
+                let more = vec![KeyRuleChange { key: other, rule }];
+                Command::PutKeyRule(PutKeyRule {
+                    queue: Some(queue(pick)),
+                    key,
+                    rule,
+                    replace: false,
+                    pause_for_ms,
+                    more,
+                })
             }
             KeyAct::Delete(pick, key) => {
                 Command::DeleteKeyRule(DeleteKeyRule { queue: Some(queue(pick)), key: value(key) })
@@ -73,9 +98,10 @@ fn key_act() -> impl Strategy<Value = KeyAct> {
         },
     );
     prop_oneof![
-        3 => (pick(), key(), rule, proptest::bool::weighted(0.3))
+        6 => (pick(), key(), rule, proptest::bool::weighted(0.3))
             .prop_map(|(queue, key, rule, replace)| KeyAct::Put { queue, key, rule, replace }),
-        1 => (pick(), key()).prop_map(|(queue, key)| KeyAct::Delete(queue, key)),
+        1 => (pick(), [key(), key()], 0u64..2_000).prop_map(|(queue, keys, ms)| KeyAct::PauseTwo(queue, keys, ms)),
+        2 => (pick(), key()).prop_map(|(queue, key)| KeyAct::Delete(queue, key)),
     ]
 }
 
@@ -116,6 +142,8 @@ fn commit() -> impl Strategy<Value = Act> {
     let verdict = prop_oneof![
         1 => Just(Verdict::Ack(Ack::default())),
         1 => Just(Verdict::Release(Default::default())),
+        1 => prop_oneof![Just(0u64), 1u64..2_000]
+            .prop_map(|delay_ms| Verdict::Unavailable(Unavailable { delay_ms, ..Unavailable::default() })),
         3 => verdict(),
     ];
     let settling = (any::<u8>(), verdict).prop_map(|(pick, verdict)| Settling { which: Which::Live(pick), verdict });
@@ -137,6 +165,19 @@ fn commit() -> impl Strategy<Value = Act> {
     })
 }
 
+fn redrive_of_key(key: &'static str) -> Act {
+    let only = Only::Key(key);
+    Act::Redrive(RedriveAct::Start {
+        queue: 1,
+        destination: "",
+        discard: false,
+        rate: 0,
+        max: 0,
+        max_redrives: 0,
+        only,
+    })
+}
+
 fn act() -> impl Strategy<Value = Act> {
     prop_oneof![
         40 => commit(),
@@ -147,6 +188,7 @@ fn act() -> impl Strategy<Value = Act> {
         1 => (pick(), settings(0.5)).prop_map(|(queue, settings)| Act::SetNamespace(queue, Some(settings), None)),
         1 => (pick(), held_back()).prop_map(|(queue, settings)| Act::Update(queue, settings)),
         4 => redrive_act().prop_map(Act::Redrive),
+        1 => prop_oneof![Just("acme"), Just("")].prop_map(redrive_of_key),
         2 => pick().prop_map(Act::Purge),
     ]
 }

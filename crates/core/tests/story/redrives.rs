@@ -25,6 +25,7 @@ pub(crate) enum Only {
     Group(u8),
     Source(u8),
     Tagged,
+    Key(&'static str),
     /// Those of the last so many milliseconds, or those before.
     Young(u64, bool),
     /// One of those that are there.
@@ -62,6 +63,7 @@ impl Only {
             Only::Reason(reason) => DeadLetterFilter { reasons: vec![*reason], ..any },
             Only::Group(group) => DeadLetterFilter { group: format!("g{group}"), ..any },
             Only::Source(pick) => DeadLetterFilter { source: queue(*pick).name, ..any },
+            Only::Key(key) => DeadLetterFilter { key: Some((*key).into()), ..any },
             Only::Tagged => DeadLetterFilter { tags: BTreeMap::from([("shop".into(), "9".into())]), ..any },
             Only::Young(ms, true) => DeadLetterFilter { dead_from_ms: ago(*ms), ..any },
             Only::Young(ms, false) => DeadLetterFilter { dead_until_ms: ago(*ms), ..any },

@@ -11,7 +11,7 @@ use ticketrail_core::query::{KeyHold, KeyHoldReason, KeyInfo, KeySelection, KeyS
 use super::request::blank;
 use super::say::shortened;
 use super::{Said, ScriptRunner, queue, repeated};
-use crate::words::{at, need};
+use crate::words::{at, millis, need};
 
 /// `seller=acme` is a header.
 pub(super) fn seller(args: &mut ArgumentConsumer<'_>) -> Option<(String, String)> {
@@ -33,6 +33,8 @@ pub(super) fn command(name: &str, args: &mut ArgumentConsumer<'_>) -> Result<Opt
                 paused: args.take_key("paused").map(str::parse).transpose()?,
             },
             replace: args.take_key("replace") == Some("yes"),
+            pause_for_ms: args.take_key("for").map_or(Ok(0), millis)?,
+            more: Vec::new(),
         }),
         "unset" => Command::DeleteKeyRule(DeleteKeyRule {
             queue: Some(queue(need(args, "a queue")?)),
@@ -112,7 +114,8 @@ fn say_key(key: &KeyInfo) -> String {
 pub(super) fn say_hold(hold: &KeyHold) -> String {
     let until = hold.more_at.map_or(String::new(), |more_at| format!(" until {}", at(more_at.0)));
     match hold.reason {
-        KeyHoldReason::Paused => "paused".into(),
+        KeyHoldReason::Paused => format!("paused{until}"),
+        KeyHoldReason::Unavailable => format!("unavailable{until}"),
         KeyHoldReason::MaxLeased => "held by its leases".into(),
         KeyHoldReason::Rate => format!("held by its rate{until}"),
     }

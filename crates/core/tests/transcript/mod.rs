@@ -337,6 +337,7 @@ impl ScriptRunner {
             r#type: args.take_key("type").unwrap_or_default().into(),
             priority: args.take_key("priority").map(str::parse).transpose()?,
             enqueued_until: args.take_key("until").map(moment).transpose()?.map(Timestamp),
+            key: args.take_key("key").map(repeated),
             min_failures: args.take_key("failures").unwrap_or("0").parse()?,
             ..Filter::default()
         };

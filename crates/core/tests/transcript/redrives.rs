@@ -47,6 +47,7 @@ impl ScriptRunner {
             code: args.take_key("code").unwrap_or_default().into(),
             tags: BTreeMap::from_iter(shop),
             dead_until_ms: args.take_key("until").map(moment).transpose()?.unwrap_or_default(),
+            key: args.take_key("key").map(str::to_owned),
             dead_from_ms: args.take_key("from").map(moment).transpose()?.unwrap_or_default(),
             ids,
             group: args.take_key("group").unwrap_or_default().into(),

@@ -30,6 +30,8 @@ use crate::system::threads::BlockingWork;
 const IN_FLIGHT: usize = 2;
 /// The least time between two `Tick`s, unless the first one left timers that are still due.
 const TICK_EVERY: Duration = Duration::from_millis(50);
+/// The same while a key with a small burst waits for its credit, or a queue reviews its keys.
+const PUNCTUAL_TICK_EVERY: Duration = Duration::from_millis(2);
 /// After this long without a proposal, the leader proposes a `Tick`, so that the clocks in the state move on.
 pub(crate) const IDLE: Duration = Duration::from_secs(5);
 /// The longest sleep. It is limited because cluster time may run a little faster than the clock that measures the sleep.
@@ -126,8 +128,7 @@ struct Term<'s> {
     ticks: usize,
     expiries: usize,
     tick_again: bool,
-    /// No `Tick` is proposed before this time, unless timers are known to be still due.
-    quiet_until: Instant,
+    last_tick: Option<Instant>,
     /// `None`: a proposal in flight has them.
     overdue: Option<OverdueTimers>,
     in_flight: FuturesUnordered<BoxFuture<'s, Outcome>>,
@@ -135,7 +136,6 @@ struct Term<'s> {
 
 impl<'s> Term<'s> {
     fn new(scheduler: &'s Scheduler, led_term: LedTerm) -> Self {
-        let quiet_until = scheduler.clock.now();
         Self {
             scheduler,
             led_term,
@@ -143,7 +143,7 @@ impl<'s> Term<'s> {
             ticks: 0,
             expiries: 0,
             tick_again: false,
-            quiet_until,
+            last_tick: None,
             overdue: Some(OverdueTimers::default()),
             in_flight: FuturesUnordered::new(),
         }
@@ -183,7 +183,10 @@ impl<'s> Term<'s> {
         let now = scheduler.clock.now();
         let due = self.due_ms.is_some_and(|due| due <= now_ms);
         let idle = now.saturating_duration_since(scheduler.progress.last_proposed());
-        let wanted = self.tick_again || (due && now >= self.quiet_until) || idle >= IDLE;
+        let is_punctual = self.due_ms.is_some_and(|due| scheduler.hints.is_punctual(due));
+        let quiet_until =
+            self.last_tick.map_or(now, |at| at + if is_punctual { PUNCTUAL_TICK_EVERY } else { TICK_EVERY });
+        let wanted = self.tick_again || (due && now >= quiet_until) || idle >= IDLE;
         if wanted && self.ticks < IN_FLIGHT && (self.ticks == 0 || self.tick_again) {
             self.tick(now);
         }
@@ -198,7 +201,7 @@ impl<'s> Term<'s> {
         }
         let until_lease = first.map(|first| Duration::from_millis(first.saturating_sub(lease_ms)));
         let until_due = due.map(|due| {
-            Duration::from_millis(due.saturating_sub(now_ms)).max(self.quiet_until.saturating_duration_since(now))
+            Duration::from_millis(due.saturating_sub(now_ms)).max(quiet_until.saturating_duration_since(now))
         });
         let until_idle = (self.ticks == 0).then(|| IDLE.saturating_sub(idle));
         let nap = [until_lease, until_due, until_idle].into_iter().flatten().fold(NAP, Duration::min);
@@ -208,7 +211,7 @@ impl<'s> Term<'s> {
     fn tick(&mut self, now: Instant) {
         self.tick_again = false;
         self.ticks += 1;
-        self.quiet_until = now + TICK_EVERY;
+        self.last_tick = Some(now);
         let outcome = self.scheduler.propose(Command::Tick(Tick {}));
         self.in_flight.push(Box::pin(async move {
             let left = match outcome.await {

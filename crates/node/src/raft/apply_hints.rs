@@ -61,6 +61,8 @@ struct Board {
     event_queues: BTreeSet<QueueRef>,
     /// The earliest timer that was reported since the scheduler last read the hints, in cluster time.
     due_ms: Option<u64>,
+    /// Timers up to this cluster time should not wait for others to gather.
+    punctual_ms: u64,
     tick_again: bool,
     /// Until when the scheduler sleeps. A lease or timer that ends earlier wakes it.
     sleep: Sleep,
@@ -179,6 +181,10 @@ impl ApplyHints {
                     board.due_ms = Some(board.due_ms.map_or(at_ms, |known| known.min(at_ms)));
                     scheduler |= at_ms < board.sleep.cluster_ms;
                 }
+                Effect::Punctual(at_ms) => {
+                    scheduler |= board.punctual_ms < board.sleep.cluster_ms;
+                    board.punctual_ms = board.punctual_ms.max(at_ms);
+                }
                 Effect::ScheduleDue(_) => self.schedules.notify_one(),
                 Effect::TopicsDue => self.topics.notify_one(),
                 Effect::EventsReady(queue) => {
@@ -238,6 +244,11 @@ impl ApplyHints {
     pub(crate) fn take_timer_hints(&self) -> TimerHints {
         let mut board = self.board.lock();
         TimerHints { due_ms: board.due_ms.take(), tick_again: std::mem::take(&mut board.tick_again) }
+    }
+
+    /// Whether a timer that is due at this cluster time should not wait for others to gather.
+    pub(crate) fn is_punctual(&self, due_ms: u64) -> bool {
+        due_ms <= self.board.lock().punctual_ms
     }
 
     /// Records until when the scheduler sleeps. Returns false if something is due earlier: then the scheduler must check

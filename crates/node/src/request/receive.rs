@@ -432,6 +432,8 @@ fn delivery_of(taken: Taken) -> Result<Delivery, Fault> {
         priority: handle.place.place().map_or(limits::PRIORITY_DEFAULT, |place| place.priority),
         limited: false,
         own_limits_only: false,
+        lease_counted: false,
+        holds_key: false,
         progress: bytes::Bytes::new(),
         first_enqueued_at: None,
         // `apply` acks no message of a saga as it is received.

@@ -29,7 +29,7 @@ pub(crate) struct KeyCounters {
     /// Keys with a rule.
     #[prost(uint64, tag = "7")]
     pub rules: u64,
-    /// Keys that are paused.
+    /// Keys that their rule pauses.
     #[prost(uint64, tag = "8")]
     pub paused: u64,
     /// The number of the last timer of a key.
@@ -41,6 +41,12 @@ pub(crate) struct KeyCounters {
     /// The turns of each priority that a key has used.
     #[prost(message, repeated, tag = "11")]
     pub turns: Vec<TurnsRecord>,
+    /// Keys that are paused for a time.
+    #[prost(uint64, tag = "12")]
+    pub timed_pauses: u64,
+    /// The key from which the [review](crate::queue::key::review) of held keys goes on; absent: none is under way.
+    #[prost(string, optional, tag = "13")]
+    pub review_from: Option<String>,
 }
 
 /// What one key adds to the sums.
@@ -50,6 +56,7 @@ pub(crate) struct Share {
     pub leased: u64,
     pub ready: u64,
     pub offered: u64,
+    pub has_timed_pause: bool,
 }
 
 impl KeyCounters {
@@ -63,6 +70,7 @@ impl KeyCounters {
         change(&mut self.leasing_keys, |share| (share.leased > 0).into());
         change(&mut self.held_keys, |share| (share.ready > 0 && share.offered == 0).into());
         change(&mut self.offered, |share| share.offered);
+        change(&mut self.timed_pauses, |share| share.has_timed_pause.into());
     }
 
     /// Forgets all messages that are not leased. Each key does the same when it is next read.
@@ -100,7 +108,7 @@ impl QueueRecord {
             held_keys: counters.held_keys,
             held_messages: ready.saturating_sub(counters.offered),
             rules: counters.rules,
-            paused_keys: counters.paused,
+            paused_keys: counters.paused.saturating_add(counters.timed_pauses),
         }
     }
 }

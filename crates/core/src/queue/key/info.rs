@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::fault::{Fault, broken};
+use crate::fault::Fault;
 use crate::ids::QueueId;
 use crate::keys::{self, Tag};
 use crate::limits;
-use crate::queue::key::record::{KeyRecord, KeyState};
+use crate::queue::key::record::{KeyRecord, KeyState, name_in};
 use crate::queue::key::rule::{KeyLimits, KeyRule};
 use crate::queue::key::source::key_of;
 use crate::queue::lanes::LaneKind;
@@ -39,15 +39,17 @@ pub struct KeyHold {
     pub key: String,
     /// Why.
     pub reason: KeyHoldReason,
-    /// When its timer fires, if its rate holds it.
+    /// When its rate, its pause or its hold lets it go on; absent: when a lease ends, or an operator says so.
     pub more_at: Option<Timestamp>,
 }
 
 /// What holds a key. Of several reasons, the first counts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyHoldReason {
-    /// Its rule pauses it.
+    /// An operator has paused it.
     Paused,
+    /// A worker has held it, or one of its messages probes it after that.
+    Unavailable,
     /// It has as many leases as it may have.
     MaxLeased,
     /// It has no credit.
@@ -67,7 +69,7 @@ pub struct KeyInfo {
     pub leased: u64,
     /// Since when its oldest ready message has been ready.
     pub oldest_ready_at: Option<Timestamp>,
-    /// What holds it, if it has ready messages or is paused.
+    /// What holds it, if it has ready messages, is paused, or is held until a time.
     pub hold: Option<KeyHold>,
     /// Its rule.
     pub rule: Option<KeyRule>,
@@ -78,14 +80,14 @@ pub struct KeyInfo {
 /// Which keys a query asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeySelection {
-    /// Those with messages or a rule, by name.
+    /// Those with messages, a rule or a hold, by name.
     ByName {
         /// The `next` of an earlier page; empty: from the first key.
         from: Bytes,
         /// Only those with a rule.
         rules_only: bool,
     },
-    /// Those with the most messages among the first [`limits::KEYS_COMPARED`], and then those that have only a rule.
+    /// Those with the most messages among the first [`limits::KEYS_COMPARED`], and then those that have only a rule or a hold.
     ByDepth,
     /// This one, even if it has neither.
     One(String),
@@ -112,14 +114,15 @@ impl KeyState {
         let record = &self.record;
         let reason = match self.room(lease_ms) {
             Err(KeyHoldReason::Paused) => KeyHoldReason::Paused,
-            Ok(_) | Err(_) if record.ready() == 0 => return None,
+            Ok(_) | Err(_) if record.ready() == 0 && record.held_until_ms().is_none() => return None,
             Err(reason) => reason,
             Ok(_) if record.offered > 0 => return None,
             // It has room by now, but stays out of line until its next review.
             Ok(_) if record.due_ms != 0 => KeyHoldReason::Rate,
             Ok(_) => KeyHoldReason::MaxLeased,
         };
-        let more_at = (reason == KeyHoldReason::Rate && record.due_ms != 0).then_some(Timestamp(record.due_ms));
+        let credit_at = (reason == KeyHoldReason::Rate && record.due_ms != 0).then_some(record.due_ms);
+        let more_at = record.held_until_ms().or(credit_at).filter(|_| !self.limits.paused).map(Timestamp);
         Some(KeyHold { key: self.name.clone(), reason, more_at })
     }
 }
@@ -136,7 +139,8 @@ pub(crate) fn list(txn: &mut Txn<'_>, queue: QueueId, which: &KeySelection, limi
     };
     for name in names {
         // A key may have nothing but a credit, or messages that were purged.
-        page.keys.extend(Some(info(txn, queue, &name)?).filter(|info| info.depth > 0 || info.rule.is_some()));
+        let is_shown = |info: &KeyInfo| info.depth > 0 || info.rule.is_some() || info.hold.is_some();
+        page.keys.extend(Some(info(txn, queue, &name)?).filter(is_shown));
     }
     Ok(page)
 }
@@ -158,15 +162,9 @@ fn info(txn: &mut Txn<'_>, queue: QueueId, name: &str) -> Result<KeyInfo, Fault>
         oldest_ready_at: since.into_iter().min().map(Timestamp),
         hold: key.hold(txn.header.lease_ms),
         rule: Some(key.rule).filter(|rule| !rule.is_empty()),
-        limits: key.limits,
+        limits: KeyLimits { paused: key.is_paused(), ..key.limits },
         key: key.name,
     })
-}
-
-/// The name at the end of the key of a record or a rule.
-fn name_in(key: &[u8]) -> Result<String, Fault> {
-    let name = key.get(1..).and_then(keys::split).and_then(|(_, name)| std::str::from_utf8(name).ok());
-    name.map(str::to_owned).ok_or_else(|| broken("the name of a key", key, "it is no text"))
 }
 
 /// The first names of a queue's records or rules, from these bytes on.
@@ -202,19 +200,18 @@ fn by_depth(txn: &mut Txn<'_>, queue: QueueId, limit: usize) -> Result<(Vec<Stri
         let Some((last, _)) = found.last() else { break };
         from = keys::after(last);
         for (key, value) in found {
-            let depth = decode::<KeyRecord>("a key", &key, value)?.after_purges(purged_below).depth;
-            if depth > 0 {
-                largest.insert((Reverse(depth), name_in(&key)?));
+            let record = decode::<KeyRecord>("a key", &key, value)?.after_purges(purged_below);
+            if record.depth > 0 || record.held_until_ms().is_some() {
+                largest.insert((Reverse(record.depth), name_in(&key)?));
             }
             if largest.len() > limit {
                 largest.pop_last();
             }
         }
     }
-    let mut found: Vec<String> = largest.into_iter().map(|(_, name)| name).collect();
-    let with_rules = names(txn, Tag::KeyRule, queue, &[], limit)?;
-    let others: Vec<String> = with_rules.into_iter().filter(|name| !found.contains(name)).collect();
-    found.extend(others);
-    found.truncate(limit);
+    let mut with_rules = names(txn, Tag::KeyRule, queue, &[], limit)?;
+    with_rules.retain(|name| largest.iter().all(|(_, other)| other != name));
+    largest.extend(with_rules.into_iter().map(|name| (Reverse(0), name)));
+    let found = largest.into_iter().take(limit).map(|(_, name)| name).collect();
     Ok((found, KeyPage { is_partial: !txn.overlay.scan(&from, &end, 1)?.is_empty(), ..KeyPage::default() }))
 }

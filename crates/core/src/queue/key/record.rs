@@ -1,12 +1,15 @@
 //! What a key has, and its review: the one place that decides whether it stands in line, and when to look at it again.
 
+use crate::effect::Effect;
 use crate::fault::{Fault, broken};
 use crate::ids::QueueId;
-use crate::keys::{Builder, Key, Tag};
+use crate::keys::{self, Builder, Key, Tag};
+use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::queue::credit::CreditRecord;
 use crate::queue::index;
 use crate::queue::key::counters::Share;
+use crate::queue::key::hold::KeyHoldRecord;
 use crate::queue::key::info::KeyHoldReason;
 use crate::queue::key::lanes::KeyLanes;
 use crate::queue::key::rule::{self, KeyLimits, KeyRule};
@@ -14,7 +17,7 @@ use crate::queue::key::turns;
 use crate::state::Txn;
 use crate::time::timer::Timer;
 
-/// A key that has messages, or less than its full credit.
+/// A key that has messages, less than its full credit, a hold, or a pause that ends by itself.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct KeyRecord {
     /// Its messages, in all states.
@@ -41,14 +44,26 @@ pub(crate) struct KeyRecord {
     /// Its ready messages, for each priority that has any.
     #[prost(message, repeated, tag = "8")]
     pub lanes: Vec<KeyLanes>,
+    /// When its pause ends, on cluster time; 0: it has none, or its rule has one without an end.
+    #[prost(uint64, tag = "9")]
+    pub paused_until_ms: u64,
+    /// What the verdict `unavailable` has left.
+    #[prost(message, optional, tag = "10")]
+    pub hold: Option<KeyHoldRecord>,
 }
 
 pub(crate) fn record_key(queue: QueueId, name: &str) -> Key {
     Builder::new(Tag::KeyRecord).number(queue.0).text(name).0
 }
 
+/// The name at the end of the key of a record or a rule.
+pub(super) fn name_in(key: &[u8]) -> Result<String, Fault> {
+    let name = key.get(1..).and_then(keys::split).and_then(|(_, name)| std::str::from_utf8(name).ok());
+    name.map(str::to_owned).ok_or_else(|| broken("the name of a key", key, "it is no text"))
+}
+
 impl KeyRecord {
-    /// What is left of it after the purges of its queue: an outdated record keeps only its leases, its credit and its timer.
+    /// What is left of it after the purges of its queue: an outdated record has no messages but the leased ones.
     pub(crate) fn after_purges(self, purged_below: u64) -> Self {
         if self.purged_below == purged_below {
             return self;
@@ -61,9 +76,23 @@ impl KeyRecord {
         self.lanes.iter().map(KeyLanes::ready).fold(0, u64::saturating_add)
     }
 
+    /// When its pause ends, or else its hold.
+    pub(crate) fn held_until_ms(&self) -> Option<u64> {
+        let hold = self.hold.filter(|hold| !hold.is_probing).map(|hold| hold.until_ms);
+        Some(self.paused_until_ms).filter(|until| *until != 0).or(hold)
+    }
+
+    /// Ends its pause, its hold or its probing if the time has come. Returns when the next of them ends.
+    fn pass_time(&mut self, now_ms: u64) -> Option<u64> {
+        let pause = Some(self.paused_until_ms).filter(|until| now_ms < *until);
+        (self.paused_until_ms, self.hold) = (pause.unwrap_or(0), self.hold.and_then(|hold| hold.at(now_ms)));
+        pause.into_iter().chain(self.hold.map(KeyHoldRecord::due_ms)).min()
+    }
+
     /// What it adds to the sums of its queue.
     pub(crate) fn share(&self) -> Share {
-        Share { depth: self.depth, leased: self.leased, ready: self.ready(), offered: self.offered }
+        let has_timed_pause = self.paused_until_ms != 0;
+        Share { depth: self.depth, leased: self.leased, ready: self.ready(), offered: self.offered, has_timed_pause }
     }
 }
 
@@ -85,8 +114,8 @@ impl KeyState {
     /// Reads a key. One without a record has no messages, and its full credit.
     pub(crate) fn load(txn: &mut Txn<'_>, queue: QueueId, name: &str) -> Result<Self, Fault> {
         let found = txn.existing_queue(queue)?;
-        let (config, purged_below, rules) = (found.config.clone(), found.record.purged_below, found.record.key_rules());
-        let rule = if rules > 0 { rule::read(txn, queue, name)? } else { KeyRule::default() };
+        let (config, purged_below) = (found.config.clone(), found.record.purged_below);
+        let rule = rule::read(txn, queue, name)?;
         let stored: Option<KeyRecord> = txn.record("a key", &record_key(queue, name))?;
         let is_stored = stored.is_some();
         let was_outdated = stored.as_ref().is_some_and(|record| record.purged_below != purged_below);
@@ -109,14 +138,20 @@ impl KeyState {
         self.limits.rate().map(|rate| rate.at(self.record.credit, lease_ms))
     }
 
+    pub(super) fn is_paused(&self) -> bool {
+        self.limits.paused || self.record.paused_until_ms != 0
+    }
+
     /// How many more leases it may get, or why it may get none.
     pub(crate) fn room(&self, lease_ms: u64) -> Result<u64, KeyHoldReason> {
-        let slots = match self.limits.max_leased {
-            0 => u64::MAX,
-            most => most.saturating_sub(self.record.leased),
+        let slots = match (self.record.hold, self.limits.max_leased) {
+            (Some(hold), _) => u64::from(hold.is_probing && self.record.leased == 0),
+            (None, 0) => u64::MAX,
+            (None, most) => most.saturating_sub(self.record.leased),
         };
         match (slots, self.credit(lease_ms).map_or(u64::MAX, |credit| credit.messages())) {
-            _ if self.limits.paused => Err(KeyHoldReason::Paused),
+            _ if self.is_paused() => Err(KeyHoldReason::Paused),
+            (0, _) if self.record.hold.is_some() => Err(KeyHoldReason::Unavailable),
             (0, _) => Err(KeyHoldReason::MaxLeased),
             (_, 0) => Err(KeyHoldReason::Rate),
             (slots, credit) => Ok(slots.min(credit)),
@@ -146,7 +181,8 @@ impl KeyState {
 
     /// Brings its credit, its offer, its turns and its timer up to date, and stores it.
     pub(crate) fn review(mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
-        let lease_ms = txn.header.lease_ms;
+        let (now_ms, lease_ms) = (txn.header.cluster_ms, txn.header.lease_ms);
+        let hold_due = self.record.pass_time(now_ms);
         let (rate, ready, room) = (self.limits.rate(), self.record.ready(), self.room(lease_ms));
         let lacking = rate.zip(self.credit(lease_ms)).filter(|(rate, credit)| rate.full_in_ms(*credit) > 0);
         self.record.credit = lacking.map(|(_, credit)| credit);
@@ -161,15 +197,21 @@ impl KeyState {
         self.record.lanes.retain(|lanes| lanes.ready() > 0);
         let wait_ms = match lacking {
             Some((rate, credit)) if self.record.depth == 0 => Some(rate.full_in_ms(credit)),
-            Some((rate, credit)) if ready > 0 && room == Err(KeyHoldReason::Rate) => Some(rate.wait_ms(credit)),
+            Some((rate, credit)) if ready > 0 && room == Err(KeyHoldReason::Rate) => {
+                if rate.full_in_ms(credit) < limits::KEY_PUNCTUAL_MS {
+                    txn.effects.push(Effect::Punctual(now_ms.saturating_add(rate.wait_ms(credit))));
+                }
+                Some(rate.wait_ms(credit))
+            }
             Some(_) | None => None,
         };
-        self.set_timer(txn, wait_ms.map_or(0, |wait_ms| txn.header.cluster_ms.saturating_add(wait_ms)))?;
+        let credit_due = wait_ms.map(|wait_ms| now_ms.saturating_add(wait_ms));
+        self.set_timer(txn, credit_due.into_iter().chain(hold_due).min().unwrap_or(0))?;
         txn.queue_mut(self.queue)?.record.key_counters().replace(self.counted, self.record.share());
         if self.record.offered > self.counted.offered {
             txn.wake(self.queue);
         }
-        if self.record.depth > 0 || (lacking.is_some() && !is_planted(Bug::KeyForgottenEarly)) {
+        if self.record.depth > 0 || hold_due.is_some() || (lacking.is_some() && !is_planted(Bug::KeyForgottenEarly)) {
             txn.put(record_key(self.queue, &self.name), &self.record);
         } else if self.is_stored {
             txn.overlay.delete(record_key(self.queue, &self.name));

@@ -1,6 +1,7 @@
 //! `PutKeyRule` and `DeleteKeyRule`: what one key has instead of its queue's settings.
 
 use crate::fault::{Error, Fault};
+use crate::feature::Feature;
 use crate::ids::QueueId;
 use crate::keys::{Builder, Key, Tag};
 use crate::limits;
@@ -53,16 +54,40 @@ pub struct PutKeyRule {
     /// Whether absent fields are no longer overridden. An absent `paused` always stays as it is.
     #[prost(bool, tag = "4")]
     pub replace: bool,
+    /// The keys that it pauses go on after so many milliseconds; 0: when they are resumed.
+    #[prost(uint64, tag = "5")]
+    pub pause_for_ms: u64,
+    /// Further keys, in order.
+    #[prost(message, repeated, tag = "6")]
+    pub more: Vec<KeyRuleChange>,
+}
+
+/// The change of one more rule in a [`PutKeyRule`].
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct KeyRuleChange {
+    /// The key, or the long value that it is the hash of.
+    #[prost(string, tag = "1")]
+    pub key: String,
+    /// The fields to change.
+    #[prost(message, required, tag = "2")]
+    pub rule: KeyRule,
 }
 
 impl PutKeyRule {
-    /// Whether it does anything other than pause or resume its key.
+    /// All its keys, each with the fields to change.
+    pub fn changes(&self) -> impl Iterator<Item = (&str, KeyRule)> {
+        let more = self.more.iter().map(|change| (change.key.as_str(), change.rule));
+        std::iter::once((self.key.as_str(), self.rule)).chain(more)
+    }
+
+    /// Whether it does anything other than pause or resume keys.
     pub fn changes_limits(&self) -> bool {
-        self.replace || self.rule.paused.is_none() || !KeyRule { paused: None, ..self.rule }.is_empty()
+        self.replace
+            || self.changes().any(|(_, rule)| rule.paused.is_none() || !KeyRule { paused: None, ..rule }.is_empty())
     }
 }
 
-/// Deletes the rule of a key, if it has one.
+/// Deletes the rule of a key, if it has one, and ends its pause and its hold.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct DeleteKeyRule {
     /// The queue.
@@ -115,36 +140,67 @@ pub(crate) fn rule_key(queue: QueueId, name: &str) -> Key {
 }
 
 /// The rule of a key; one without fields if it has none.
-pub(super) fn read(txn: &Txn<'_>, queue: QueueId, name: &str) -> Result<KeyRule, Fault> {
+pub(crate) fn read(txn: &mut Txn<'_>, queue: QueueId, name: &str) -> Result<KeyRule, Fault> {
+    if txn.existing_queue(queue)?.record.key_rules() == 0 {
+        return Ok(KeyRule::default());
+    }
     Ok(txn.record("the rule of a key", &rule_key(queue, name))?.unwrap_or_default())
 }
 
 /// Carries out a `PutKeyRule`.
 pub(crate) fn put(txn: &mut Txn<'_>, command: &PutKeyRule) -> Result<Answered, Error> {
-    check(&command.rule)?;
+    if command.more.len() >= limits::KEY_RULE_BATCH {
+        let reason = format!("expected fewer than {} keys, but got {}", limits::KEY_RULE_BATCH, command.more.len());
+        return Err(invalid("more", reason).into());
+    }
+    check_range("pause_for", Some(command.pause_for_ms), 0, limits::DELAY_MAX_MS)?;
+    command.changes().try_for_each(|(_, rule)| check(&rule))?;
     let id = find(txn, command.queue.as_ref())?;
     let queue = txn.existing_queue(id)?;
     if !queue.is_keyed() {
         return Err(needs_key_by("queue", &queue.config.name).into());
     }
-    let rules = queue.record.key_rules();
-    let key = KeyState::load(txn, id, &key_of(&command.key))?;
-    let (new, kept) = (command.rule, if command.replace { KeyRule::default() } else { key.rule });
+    for (value, new) in command.changes() {
+        let key = KeyState::load(txn, id, &key_of(value))?;
+        change(txn, key, new, command)?;
+    }
+    Ok(Answered::QueueChanged(QueueChanged { queue: id.0 }))
+}
+
+fn change(txn: &mut Txn<'_>, key: KeyState, new: KeyRule, command: &PutKeyRule) -> Result<(), Error> {
+    let kept = if command.replace { KeyRule::default() } else { key.rule };
+    let (paused, pause) = match (new.paused, command.pause_for_ms) {
+        (None, _) => (key.rule.paused, Pause::Until(key.record.paused_until_ms)),
+        (Some(false), _) => (None, Pause::Resumed),
+        (Some(true), 0) => (Some(true), Pause::Until(0)),
+        (Some(true), for_ms) => (None, Pause::Until(txn.header.cluster_ms.saturating_add(for_ms))),
+    };
     let rule = KeyRule {
         weight: new.weight.or(kept.weight),
         max_leased: new.max_leased.or(kept.max_leased),
         rate_milli: new.rate_milli.or(kept.rate_milli),
         burst: new.burst.or(kept.burst),
         max_depth: new.max_depth.or(kept.max_depth),
-        paused: new.paused.or(key.rule.paused).filter(|paused| *paused),
+        paused,
     };
-    if rules >= limits::KEY_RULES && key.rule.is_empty() && !rule.is_empty() {
+    if key.rule.is_empty() && !rule.is_empty() && !has_room(txn, key.queue, &rule)? {
         let reason =
             format!("expected at most {} rules in a queue, but it has that many; delete some", limits::KEY_RULES);
         return Err(invalid("key", reason).into());
     }
-    store(txn, key, rule)?;
-    Ok(Answered::QueueChanged(QueueChanged { queue: id.0 }))
+    Ok(store(txn, key, rule, pause)?)
+}
+
+/// Whether a queue has room for one more rule. An operator can still pause a key when a file has used up the rules.
+fn has_room(txn: &mut Txn<'_>, queue: QueueId, rule: &KeyRule) -> Result<bool, Fault> {
+    let counters = txn.existing_queue(queue)?.record.keys.as_ref();
+    let (rules, paused) = counters.map_or((0, 0), |counters| (counters.rules, counters.paused));
+    let for_pauses = match (txn.header.has(Feature::KeyOperations), rule.paused()) {
+        (false, _) => 0,
+        (true, false) => paused.min(limits::KEY_RULES),
+        (true, true) => limits::KEY_RULES,
+    };
+    Ok(rules < limits::KEY_RULES.saturating_add(for_pauses))
 }
 
 /// Carries out a `DeleteKeyRule`.
@@ -152,7 +208,7 @@ pub(crate) fn delete(txn: &mut Txn<'_>, command: &DeleteKeyRule) -> Result<Answe
     let id = find(txn, command.queue.as_ref())?;
     let key = KeyState::load(txn, id, &key_of(&command.key))?;
     let count = (!key.rule.is_empty()).into();
-    store(txn, key, KeyRule::default())?;
+    store(txn, key, KeyRule::default(), Pause::Resumed)?;
     Ok(Answered::KeyRuleDeleted(Removed { count }))
 }
 
@@ -163,10 +219,23 @@ fn check(rule: &KeyRule) -> Result<(), Rejection> {
     check_range("burst", rule.burst, 0, limits::BURST_MAX)
 }
 
-fn store(txn: &mut Txn<'_>, mut key: KeyState, rule: KeyRule) -> Result<(), Fault> {
-    let before = key.rule;
+/// What a command does to the times in a key's record.
+enum Pause {
+    /// The key is paused until this cluster time; 0: only by its rule, if at all.
+    Until(u64),
+    /// Its pause and its hold end.
+    Resumed,
+}
+
+fn store(txn: &mut Txn<'_>, mut key: KeyState, rule: KeyRule, pause: Pause) -> Result<(), Fault> {
+    let (before, times_before) = (key.rule, (key.record.paused_until_ms, key.record.hold));
+    let times = match pause {
+        Pause::Until(until_ms) => (until_ms, key.record.hold),
+        Pause::Resumed => (0, None),
+    };
+    (key.record.paused_until_ms, key.record.hold) = times;
     if rule == before {
-        return Ok(());
+        return if times == times_before { Ok(()) } else { key.review(txn) };
     }
     if rule.is_empty() {
         txn.overlay.delete(rule_key(key.queue, &key.name));

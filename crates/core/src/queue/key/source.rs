@@ -95,6 +95,14 @@ pub(crate) fn of_stored(txn: &mut Txn<'_>, queue: QueueId, message: &MessageReco
     })
 }
 
+/// The key that a dead letter would get in the queue that it came from. `None`: it is no dead letter, or that queue has no `key_by`.
+pub(crate) fn of_dead_letter(txn: &mut Txn<'_>, message: &MessageRecord) -> Result<Option<String>, Fault> {
+    let Some(dead) = &message.dead_letter else { return Ok(None) };
+    let Some(queue) = txn.queue_id(&dead.source)? else { return Ok(None) };
+    let has_key_by = !txn.existing_queue(queue)?.config.settings.key_by().is_empty();
+    has_key_by.then(|| of_stored(txn, queue, message)).transpose()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,6 +6,7 @@ use crate::query::MessageState;
 use crate::query::answer::content;
 use crate::queue::dead_letter::DeadLetterRecord;
 use crate::queue::dedup;
+use crate::queue::key::source::{key_of, of_dead_letter};
 use crate::queue::message::{MessageRecord, StoredMessage};
 use crate::queue::redrive::{DeadLetterFilter, StartRedrive};
 use crate::refs::QueueRef;
@@ -125,7 +126,7 @@ impl DeadLetterFilter {
     /// Whether a dead letter matches.
     pub(crate) fn admits(
         &self,
-        txn: &Txn<'_>,
+        txn: &mut Txn<'_>,
         place: Place,
         message: &MessageRecord,
         dead: &DeadLetterRecord,
@@ -136,7 +137,8 @@ impl DeadLetterFilter {
             && dead.at_ms >= self.dead_from_ms
             && (self.group.is_empty() || self.group == message.group)
             && (self.source.is_empty() || self.source == dead.source.name)
-            && (self.ids.is_empty() || self.ids.contains(&message.origin_or(place)));
+            && (self.ids.is_empty() || self.ids.contains(&message.origin_or(place)))
+            && (self.key.is_none() || self.key.as_deref().map(key_of) == of_dead_letter(txn, message)?);
         if !matches || self.tags.is_empty() {
             return Ok(matches);
         }

@@ -18,13 +18,22 @@ pub(crate) struct Items {
     pub(crate) list: Vec<Json>,
     /// So many lists had begun before it.
     pub(crate) nth: usize,
-    /// So many have begun, from the first on.
-    pub(crate) begun: usize,
+    /// Those that have begun.
+    pub(crate) begun: BTreeSet<usize>,
+    /// The key of each; empty: they count as one key.
+    pub(crate) keys: Vec<Option<Json>>,
     /// Those that have a place.
     pub(crate) open: BTreeSet<usize>,
     pub(crate) is_undoing: bool,
     /// The steps that were open when the `each` was given up. They count as one with it.
     pub(crate) abandoned: usize,
+}
+
+impl Items {
+    /// "A free place goes to the key that has the fewest."
+    fn next(&self, waiting: impl Iterator<Item = usize>) -> Option<usize> {
+        waiting.min_by_key(|at| self.open.iter().filter(|open| self.keys.get(**open) == self.keys.get(*at)).count())
+    }
 }
 
 /// The plain name of a step, and the index of its item.
@@ -36,6 +45,13 @@ pub(crate) fn split(name: &str) -> (&str, Option<usize>) {
 }
 
 impl Saga {
+    /// "An item has the key of its first step whose `key` reads the item."
+    pub(super) fn item_keys(&self, each: &str, list: &[Json], now: Now) -> Vec<Option<Json>> {
+        let field = self.inner(each).find_map(|step| step.key.strip_prefix("item."));
+        let field = field.filter(|_| now.keys_share_places && list.len() > OPEN_ITEMS);
+        field.into_iter().flat_map(|field| list.iter().map(|item| item.clone().get(field))).collect()
+    }
+
     pub(crate) fn inner(&self, each: &str) -> impl Iterator<Item = &SagaStep> {
         self.definition.steps.iter().filter(move |step| step.parent == each)
     }
@@ -47,8 +63,8 @@ impl Saga {
 
     /// The steps of all items that have begun.
     pub(crate) fn item_steps(&self, each: &str) -> Vec<String> {
-        let begun = self.items.get(each).map_or(0, |items| items.begun);
-        (0..begun).flat_map(|index| self.chain(each, index)).collect()
+        let begun = self.items.get(each).into_iter().flat_map(|items| &items.begun);
+        begun.flat_map(|index| self.chain(each, *index)).collect()
     }
 
     /// The outer steps, and then those of all items that have begun.
@@ -130,10 +146,12 @@ impl Saga {
     /// Begins the next item, or ends the `each`. Returns whether there was such a move.
     fn move_list(&mut self, each: &str, now: Now) -> bool {
         let items = &self.items[each];
-        let (open, begun, count) = (items.open.clone(), items.begun, items.list.len());
-        if begun < count && open.len() < OPEN_ITEMS {
-            self.items_mut(each).begun += 1;
-            return self.items_mut(each).open.insert(begun);
+        let (open, begun, count) = (items.open.clone(), items.begun.len(), items.list.len());
+        if open.len() < OPEN_ITEMS
+            && let Some(next) = items.next((0..count).filter(|at| !items.begun.contains(at)))
+        {
+            self.items_mut(each).begun.insert(next);
+            return self.items_mut(each).open.insert(next);
         }
         // "The step is done when all items are."
         let is_done = !self.done.contains(each) && begun == count && open.iter().all(|at| self.has_passed(each, *at));
@@ -146,7 +164,7 @@ impl Saga {
     /// Makes one move backwards. Returns whether there was one.
     pub(super) fn undo_items(&mut self, each: &str, now: Now) -> bool {
         let Some(items) = self.items.get(each) else { return false };
-        let (open, begun, is_undoing) = (items.open.clone(), items.begun, items.is_undoing);
+        let (open, is_undoing) = (items.open.clone(), items.is_undoing);
         for index in open.iter().copied() {
             let chain = self.chain(each, index);
             // "Each item's done or unknown steps are undone in reverse."
@@ -168,7 +186,10 @@ impl Saga {
             return false;
         }
         let waits = |at: &usize| !open.contains(at) && self.chain(each, *at).iter().any(|step| self.needs_undo(step));
-        (0..begun).rfind(waits).is_some_and(|index| self.items_mut(each).open.insert(index))
+        let items = &self.items[each];
+        items
+            .next(items.begun.iter().rev().copied().filter(waits))
+            .is_some_and(|index| self.items_mut(each).open.insert(index))
     }
 
     /// "The `each` itself can only be given up, if it is stuck."

@@ -197,6 +197,8 @@ fn of_delivery(delivery: Delivery) -> pb::PolledMessage {
         priority: delivery.priority.into(),
         limited: delivery.limited,
         own_limits_only: delivery.own_limits_only,
+        lease_counted: Some(delivery.lease_counted),
+        holds_key: delivery.holds_key,
         saga: delivery.saga.map(of_saga),
         progress: delivery.progress,
         first_enqueued_at_ms: delivery.first_enqueued_at.map(|at| at.0),
@@ -218,6 +220,8 @@ fn to_delivery(message: pb::PolledMessage) -> Result<Delivery, String> {
         priority: u8::try_from(message.priority).map_err(|error| error.to_string())?,
         limited: message.limited,
         own_limits_only: message.own_limits_only,
+        lease_counted: message.lease_counted.unwrap_or(message.limited),
+        holds_key: message.holds_key,
         saga: message.saga.map(to_saga),
         progress: message.progress,
         first_enqueued_at: message.first_enqueued_at_ms.map(Timestamp),
@@ -225,7 +229,8 @@ fn to_delivery(message: pb::PolledMessage) -> Result<Delivery, String> {
 }
 
 fn of_saga(delivery: SagaDelivery) -> pb::SagaStep {
-    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum } = delivery;
+    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum, steps_before } =
+        delivery;
     let SagaMessage { saga, step, undo } = message;
     let outputs = outputs.into_iter().map(|SagaOutput { step, output }| pb::SagaOutput { step, output });
     // A shadow has no messages.
@@ -243,6 +248,7 @@ fn of_saga(delivery: SagaDelivery) -> pb::SagaStep {
         repeats_since_ms,
         repeats_until_ms,
         input_checksum,
+        steps_before,
     }
 }
 
@@ -258,6 +264,7 @@ fn to_saga(work: pb::SagaStep) -> SagaDelivery {
         repeats_since_ms,
         repeats_until_ms,
         input_checksum,
+        steps_before,
     } = work;
     let outputs = outputs.into_iter().map(|pb::SagaOutput { step, output }| SagaOutput { step, output });
     let saga = SagaKey { namespace, definition, id, shadow: false };
@@ -270,6 +277,7 @@ fn to_saga(work: pb::SagaStep) -> SagaDelivery {
         repeats_since,
         repeats_until,
         input_checksum,
+        steps_before,
     }
 }
 
@@ -334,6 +342,8 @@ mod tests {
             priority: 7,
             limited: true,
             own_limits_only: true,
+            lease_counted: false,
+            holds_key: true,
             progress: Bytes::from_static(b"7"),
             first_enqueued_at: Some(Timestamp(3)),
             saga: None,
@@ -353,6 +363,7 @@ mod tests {
             repeats_since,
             repeats_until,
             input_checksum: 7,
+            steps_before: 2,
         };
         let sent = Delivery { saga: Some(step), ..delivery(None) };
         assert_eq!(to_delivery(of_delivery(sent.clone())), Ok(sent));

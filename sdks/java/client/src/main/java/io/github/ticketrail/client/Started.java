@@ -5,6 +5,6 @@ public interface Started {
     /** Returns whether it had started before, with the same id and input. */
     boolean isAlreadyStarted();
 
-    /** Returns its phase: {@link SagaInfo.Phase#COMPENSATED} if it was cancelled before it could start. */
+    /** Returns its phase: {@link SagaInfo.Phase#COMPENSATED} if it was cancelled before it could start, or has failed at once. */
     SagaInfo.Phase phase();
 }
