@@ -87,7 +87,11 @@ impl SagaFile {
 
     /// A warning for each name that is empty, which means the same as none.
     pub(crate) fn empty_names(&self) -> Vec<Mistake> {
-        self.root.iter().flat_map(empty::in_file).map(|value| value.warning()).collect()
+        self.empty_values().iter().filter(|value| !value.is_common).map(empty::Empty::warning).collect()
+    }
+
+    pub(crate) fn empty_values(&self) -> Vec<empty::Empty> {
+        self.root.iter().flat_map(empty::in_file).collect()
     }
 }
 

@@ -264,6 +264,15 @@ impl Topology {
         self.namespaces.iter().filter(said).map(|(name, _)| name.as_str())
     }
 
+    pub(crate) fn has_queue(&self, namespace: &str, queue: &str) -> bool {
+        self.namespaces.get(namespace).is_some_and(|wanted| wanted.queues.contains_key(queue))
+    }
+
+    pub(crate) fn has_saga(&self, namespace: &str, saga: &str) -> bool {
+        let sagas = self.namespaces.get(namespace).and_then(|wanted| wanted.workflows.sagas.as_ref());
+        sagas.is_some_and(|sagas| sagas.contains_key(saga))
+    }
+
     /// The changes that turn the current state `there` into the wanted one. Namespaces come first, then dependencies, queues
     /// with their rules, topics, sagas and schedules, and deletions last.
     ///
@@ -331,16 +340,26 @@ pub(crate) struct There {
 }
 
 impl There {
-    /// Whether `empty` stands for a value that the rule of a key has now. `own`: the namespace of the command line.
-    pub(crate) fn has_rule_at(&self, empty: &Empty, own: &str) -> bool {
-        let path: Vec<&str> = empty.path.iter().map(String::as_str).collect();
-        let (namespace, path) = match &path[..] {
-            ["namespaces", name, path @ ..] => (*name, path),
-            path => (own, path),
-        };
-        let ["queues", queue, "keys", key, field] = *path else { return false };
-        namespace == self.namespace.name
-            && compare::keys(self.rules.get(queue).and_then(|rules| rules.get(key))).contains_key(field)
+    /// Whether a value is stored in the place of `value`. `own`: the namespace of the command line.
+    pub(crate) fn has_value_at(&self, value: &Empty, own: &str) -> bool {
+        let (namespace, path) = value.place();
+        if namespace.unwrap_or(own) != self.namespace.name {
+            return false;
+        }
+        match &path[..] {
+            ["queues", queue, "keys", key, inner @ ..] => {
+                empty::is_set(self.rules.get(*queue).and_then(|rules| rules.get(*key)), inner)
+            }
+            ["queues", name, inner @ ..] => {
+                self.queues.iter().any(|queue| queue.name == *name && empty::is_set(keys::table(queue, self).0, inner))
+            }
+            ["schedules", name, inner @ ..] => {
+                self.schedules.iter().any(|info| info.name == *name && empty::is_set(ScheduleTable::of(info), inner))
+            }
+            ["sagas", name, ..] => self.sagas.iter().any(|saga| saga.name() == *name && value.is_set_in(saga)),
+            ["defaults", inner @ ..] => empty::is_set(Table::of_defaults(&self.namespace.defaults), inner),
+            _ => false,
+        }
     }
 }
 

@@ -75,7 +75,7 @@ pub(crate) async fn apply(args: ApplyArgs, format: Format) -> Result<Exit, Failu
 }
 
 async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<Exit, Failure> {
-    let (found, changes) = plan(client, &args.files).await?;
+    let (wanted, found, changes) = plan(client, &args.files).await?;
     print(&changes, format)?;
     for there in &found {
         rules::check_count(client, there, &changes).await?;
@@ -88,7 +88,7 @@ async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<E
         }
     }
     for there in &found {
-        keys::advise(&client.in_namespace(&there.namespace.name), there, &changes).await?;
+        keys::advise(&client.in_namespace(&there.namespace.name), &wanted, there, &changes).await?;
     }
     if changes.is_empty() || args.dry_run {
         return Ok(Exit::Ok);
@@ -114,7 +114,7 @@ async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<E
 /// Exits with 1 if there is a difference, as `diff` does.
 pub(crate) async fn diff(args: DiffArgs, format: Format) -> Result<Exit, Failure> {
     let client = args.connection.client()?;
-    let (_, changes) = plan(&client, &args.files).await?;
+    let (_, _, changes) = plan(&client, &args.files).await?;
     print(&changes, format)?;
     Ok(if changes.is_empty() { Exit::Ok } else { Exit::Failed })
 }
@@ -190,8 +190,8 @@ fn print(changes: &[Change], format: Format) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The current state of the files' namespaces, and the changes to make.
-async fn plan(client: &Client, files: &Files) -> Result<(Vec<There>, Vec<Change>), Failure> {
+/// The wanted and the current state of the files' namespaces, and the changes to make.
+async fn plan(client: &Client, files: &Files) -> Result<(Topology, Vec<There>, Vec<Change>), Failure> {
     let mut empty = Vec::new();
     let mut wanted = Topology::default();
     for file in &files.files {
@@ -228,19 +228,20 @@ async fn plan(client: &Client, files: &Files) -> Result<(Vec<There>, Vec<Change>
              in the file"
         ));
     }
-    let is_lifted = |value| found.iter().any(|there| there.has_rule_at(value, client.namespace()));
-    if let Some((file, value)) = empty.iter().find(|(_, value)| is_lifted(value)) {
-        let what = format!("expected a value for {}, which the rule has now, but it is empty", value.path.join("."));
-        return Err(Failure::usage(
-            Mistake::new(value.line, what).in_file(file),
-            "to remove it from the rule, leave the field out",
-        ));
+    let mut warnings = Vec::new();
+    for (file, value) in &empty {
+        if found.iter().any(|there| there.has_value_at(value, client.namespace())) {
+            value.check_replacing(file)?;
+        } else if value.is_common {
+            continue;
+        }
+        warnings.push(value.warning().in_file(file));
     }
     let changes = draining::keep_subscriptions(client, wanted.changes(&found, files.prune)).await?;
     if !changes.is_empty() {
-        empty.iter().for_each(|(file, value)| output::say(value.warning().in_file(file)));
+        warnings.into_iter().for_each(output::say);
     }
-    Ok((found, changes))
+    Ok((wanted, found, changes))
 }
 
 /// Parses a file as TOML or YAML, whichever it is: `rail export > shop.yaml` writes TOML. If it is neither, its name says which

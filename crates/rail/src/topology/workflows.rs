@@ -12,7 +12,7 @@ use crate::saga_file::table::SagaTable;
 /// existed must not delete what they could not name.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Workflows {
-    sagas: Option<BTreeMap<String, SagaFile>>,
+    pub(super) sagas: Option<BTreeMap<String, SagaFile>>,
     schedules: Option<Schedules>,
 }
 

@@ -1,4 +1,5 @@
-//! Warns of keys that would not work as meant once the changes are made. It looks only at what they touch.
+//! Warns of keys that would not work as meant once the changes are made. It looks only at what they touch, and at the queues and
+//! sagas of the files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +9,7 @@ use super::rules;
 use crate::commands::saga::KeySources;
 use crate::saga_file::table::SagaTable;
 use crate::settings::{fill, has_key_by};
-use crate::topology::{Action, Change, ScheduleTable, There};
+use crate::topology::{Action, Change, ScheduleTable, There, Topology};
 use crate::{key_advice, output};
 
 /// A namespace after the changes.
@@ -17,6 +18,7 @@ struct After<'a> {
     queues: BTreeMap<&'a str, QueueConfig>,
     sagas: BTreeMap<&'a str, SagaTable>,
     schedules: BTreeMap<&'a str, ScheduleTable>,
+    /// The queues and sagas of the files always count as changed.
     changed: BTreeSet<Part<'a>>,
 }
 
@@ -29,9 +31,13 @@ enum Part<'a> {
 }
 
 /// Warns of one namespace, which is the client's.
-pub(super) async fn advise(client: &Client, there: &There, changes: &[Change]) -> Result<(), Error> {
+pub(super) async fn advise(client: &Client, wanted: &Topology, there: &There, changes: &[Change]) -> Result<(), Error> {
     let namespace = client.namespace();
     let mut after = After::new(there);
+    after
+        .changed
+        .extend(after.queues.keys().copied().filter(|name| wanted.has_queue(namespace, name)).map(Part::Queue));
+    after.changed.extend(after.sagas.keys().copied().filter(|name| wanted.has_saga(namespace, name)).map(Part::Saga));
     changes.iter().filter(|change| change.namespace == namespace).for_each(|change| after.apply(&change.action));
     if after.changed.contains(&Part::Defaults) {
         key_advice::warn_of_defaults(namespace, after.defaults);

@@ -21,6 +21,7 @@ pub(super) async fn apply(client: &Client, files: &[PathBuf], dry_run: bool, for
     let read: Vec<SagaFile> = files.iter().map(|file| self::read(file)).collect::<Result<_, _>>()?;
     for file in &read {
         check(client, file).await?;
+        check_empty(client, file).await?;
         advise(file);
         super::advise_of_events(client, file).await?;
         super::keys::advise_of_keys(client, file).await?;
@@ -63,6 +64,24 @@ pub(super) async fn checked(client: &Client, path: &Path) -> Result<SagaFile, Fa
 async fn check(client: &Client, file: &SagaFile) -> Result<(), Failure> {
     let checked = client.admin().validate().put_saga_definition(file.definition.clone()).await;
     checked.map_err(|error| refused(file, error))
+}
+
+/// Refuses, or warns of, the empty values that would replace those of the newest version.
+async fn check_empty(client: &Client, file: &SagaFile) -> Result<(), Failure> {
+    let stored = match client.admin().saga_definition(file.definition.name()).await {
+        Err(error) if matches!(error.reason(), Some(Reason::SagaDefinitionNotFound | Reason::PermissionDenied)) => {
+            return Ok(());
+        }
+        stored => stored?.definition,
+    };
+    for value in file.empty_values().iter().filter(|value| value.is_set_in(&stored)) {
+        value.check_replacing(&file.origin)?;
+        // `read` has warned of the others.
+        if value.is_common {
+            output::say(value.warning().in_file(&file.origin));
+        }
+    }
+    Ok(())
 }
 
 /// Names what is allowed in a definition, but is hardly ever meant.

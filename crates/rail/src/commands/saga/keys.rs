@@ -45,6 +45,11 @@ fn visible<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
     }
 }
 
+/// Whether a path reads the output of this step.
+fn reads(path: &str, step: &str) -> bool {
+    path.split(['.', '[', ']', '"', ' ']).filter(|part| !part.is_empty()).take(2).eq(["steps", step])
+}
+
 fn key_by(settings: &QueueConfig) -> String {
     settings.key_by.clone().unwrap_or_default()
 }
@@ -69,6 +74,14 @@ impl KeySources {
     /// Warns of each step and undo of a definition, which is called `origin`.
     pub(in crate::commands) fn warn(&self, origin: &str, saga: &SagaTable) {
         for step in saga.all_steps() {
+            for inner in step.steps.iter().filter(|inner| step.steps.iter().any(|other| reads(&inner.key, &other.name)))
+            {
+                output::say(format!(
+                    "{origin}: warning: the key of step {} reads an inner step's output, so in a list of more than 32 items, those \
+                     of a held key can take all places; keys that read `item` share them",
+                    inner.name
+                ));
+            }
             for (work, queue) in [("step", &step.queue), ("the undo of step", &step.undo)] {
                 if let Some(problem) = self.problem(step, &format!("{work} {}", step.name), queue) {
                     output::say(format!("{origin}: warning: {problem}"));
@@ -97,6 +110,8 @@ impl KeySources {
             )
         } else if has_key {
             String::new()
+        } else if self.is_lost || self.inherited.as_ref().is_some_and(|source| !source.is_empty()) {
+            ", although its namespace has one".to_owned()
         } else {
             return None;
         };

@@ -60,3 +60,28 @@ fn undos_steps_and_schedules_that_lose_their_key_are_pointed_out() {
         with_file(&server, "apply --dry-run", file).ends(0).says(warning);
     }
 }
+
+#[test]
+fn a_queue_without_the_keys_of_its_namespace_is_pointed_out_even_if_nothing_changes() {
+    let server = Server::start(&[]);
+    let saga = "{saga: order, deadline: 1h, steps: [{name: print, queue: labels}]}";
+    let warning = "queue labels has no key_by, although its namespace has one";
+    run(&server, "queue create labels").ends(0);
+    run(&server, "namespace set default --key-by header:seller").ends(0);
+    server.rail_with(&["saga", "apply", "-"], saga).ends(0).says(warning);
+    for file in [saga, "queues: {labels: {}}"] {
+        with_file(&server, "apply --yes", file).ends(0).says("nothing to change").says(warning);
+    }
+}
+
+#[test]
+fn a_key_from_the_output_of_an_inner_step_is_pointed_out() {
+    let server = Server::start(&[]);
+    let saga = "{saga: order, deadline: 1h, steps: [{name: first, queue: a}, \
+                {name: lines, each: input.lines, steps: [{name: a, queue: a}, {name: b, queue: b, key: FROM.seller}]}]}";
+    let apply = |from: &str| with_file(&server, "apply --dry-run", &saga.replace("FROM", from));
+    run(&server, "namespace set default --key-by header:seller").ends(0);
+    apply("steps.a.output").ends(0).says("the key of step b reads an inner step's output");
+    is_calm(apply("steps.first.output"));
+    is_calm(apply("item"));
+}
