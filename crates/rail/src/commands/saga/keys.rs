@@ -47,7 +47,9 @@ fn visible<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
 
 /// Whether a path reads the output of this step.
 fn reads(path: &str, step: &str) -> bool {
-    path.split(['.', '[', ']', '"', ' ']).filter(|part| !part.is_empty()).take(2).eq(["steps", step])
+    [format!("steps.{step}."), format!("steps.{step}["), format!("steps[{step:?}]")]
+        .iter()
+        .any(|start| path.trim().starts_with(start.as_str()))
 }
 
 fn key_by(settings: &QueueConfig) -> String {
