@@ -104,6 +104,28 @@ def test_a_handler_past_its_timeout_ends_with_its_process(server: Server, client
     assert "TIMEOUT" in str(shown(server, hung.id))
 
 
+def test_a_process_that_is_ended_settles_its_counted_leases(server: Server, client: Client, tmp_path: Path, name: str) -> None:
+    limited = "{ max_leased: 5, lease: 10m }"
+    server.apply(f"queues: {{ {name}: {limited}, {name}.long: {limited} }}")
+    other = client.queue(f"{name}.long")
+    other.send("hangs")
+    with running(server, tmp_path, *COMMAND, "--timeout", "1", "--kill-after", "0.1", QUEUE=name):
+        until(lambda: other.counts().leased)
+        hung = client.queue(name).send("hangs", max_attempts=1)
+        until(lambda: stats(server, other.name)["acked"])
+    assert stats(server, other.name)["failed"] == 0 and "TIMEOUT" in str(shown(server, hung.id))
+
+
+def test_a_program_releases_its_counted_leases_at_its_exit(server: Server, client: Client, tmp_path: Path, name: str) -> None:
+    server.apply(f"queues: {{ {name}: {{ max_leased: 5, lease: 10m }} }}")
+    client.queue(name).send(1)
+    script = "from program import *; (w := Client().queue(name).worker(lambda _: w.stop() or time.sleep(600), drain=0)).run()"
+    with running(server, tmp_path, "-c", script, QUEUE=name) as process:
+        assert process.wait(60) == 0
+    until(lambda: stats(server, name)["ready"])
+    assert stats(server, name)["failed"] == 0
+
+
 def test_a_handler_that_holds_the_gil_is_killed(server: Server, client: Client, tmp_path: Path, name: str) -> None:
     server.apply(f"queues: {{ {name}: {{ outcome_retention: 1h, backoff_base: 1ms, lease: 2s }} }}")
     sent = client.queue(name).send("holds the GIL")

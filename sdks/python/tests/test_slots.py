@@ -38,7 +38,7 @@ def test_a_rate_limit_counts_no_lease() -> None:
     assert [Job(each).is_counted for each in deliveries] == [False, True, False]
 
 
-@pytest.mark.parametrize("kind", ["def", "async def", "coroutine", "future"])
+@pytest.mark.parametrize("kind", ["def", "async def", "coroutine", "future", "to_thread", "gather", "wait_for"])
 def test_a_counted_lease_outlasts_the_timeout(
     server: Server, name: str, limited: str, gate: threading.Event, caplog: pytest.LogCaptureFixture, kind: str
 ) -> None:
@@ -49,6 +49,13 @@ def test_a_counted_lease_outlasts_the_timeout(
             with contextlib.suppress(asyncio.CancelledError):
                 await asyncio.to_thread(gate.wait, 60)
 
+    async def in_executor(body: object) -> None:
+        if kind == "gather":
+            await asyncio.gather(asyncio.get_running_loop().run_in_executor(executor, gate.wait, 60))
+        else:
+            call = asyncio.to_thread(gate.wait, 60)
+            await (asyncio.wait_for(call, 60) if kind == "wait_for" else call)
+
     handlers = {
         "def": lambda _: gate.wait(60),
         "async def": stubborn,
@@ -57,7 +64,7 @@ def test_a_counted_lease_outlasts_the_timeout(
     }
 
     async def main() -> None:
-        async with server.async_client().queue(name).worker(handlers[kind], timeout=1):
+        async with server.async_client().queue(name).worker(handlers.get(kind, in_executor), timeout=1):
             try:
                 await asyncio.to_thread(until, lambda: "keeps its lease" in caplog.text)
                 assert [stats(server, name)[count] for count in ("leased", "failed")] == [1, 0]
@@ -67,6 +74,24 @@ def test_a_counted_lease_outlasts_the_timeout(
     with executor:
         asyncio.run(main())
     assert "TIMEOUT" in str(shown(server, limited)) and caplog.text.count("keeps its lease") == 1
+
+
+def test_a_timeout_waits_for_no_background_task(server: Server, name: str, limited: str, gate: threading.Event) -> None:
+    background, told = [], threading.Event()
+
+    async def handle(body: object) -> None:
+        background.append(asyncio.create_task(asyncio.to_thread(gate.wait, 60)))
+        try:
+            await asyncio.to_thread(told.wait, 60)
+        finally:
+            told.set()
+
+    async def main() -> None:
+        async with server.async_client().queue(name).worker(handle, timeout=1):
+            await asyncio.to_thread(until, lambda: stats(server, name)["failed"])
+            gate.set()
+
+    asyncio.run(main())
 
 
 @pytest.mark.parametrize("closes", [False, True])
@@ -80,7 +105,7 @@ def test_a_counted_lease_outlasts_its_worker(
         worker.stop()
         gate.wait(60)
 
-    worker = client.queue(name).worker(handle, drain=0, lease=5 if closes else 60)
+    worker = client.queue(name).worker(handle, drain=0, lease=60)
     assert worker.run() == Worked(lost=1)
     if closes:
         client.close()
@@ -89,7 +114,23 @@ def test_a_counted_lease_outlasts_its_worker(
         tasks[0].report_progress("still here")
         until(lambda: "still here" in str(shown(server, limited)))
         gate.set()
-    until(lambda: stats(server, name)["failed" if closes else "acked"])
+    until(lambda: stats(server, name)["ready" if closes else "acked"])
+    assert stats(server, name)["failed"] == 0
+
+
+def test_one_hung_handler_under_a_limit_stalls_its_worker(
+    server: Server, client: Client, name: str, gate: threading.Event, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_run, "_HUNG_AFTER_MIN", 0)
+    monkeypatch.setattr(_run, "_HUNG_AFTER_TIMEOUTS", 0)
+    server.apply(f"queues: {{ {name}: {{ max_leased: 2 }} }}")
+    client.queue(name).send(60, max_attempts=1)
+    with client.queue(name).worker(lambda seconds: gate.wait(seconds), timeout=1) as worker:
+        until(lambda: worker.state == "stalled")
+        client.queue(name).send(0)
+        until(lambda: stats(server, name)["acked"])
+        gate.set()
+        until(lambda: worker.state == "working")
 
 
 def test_a_worker_in_the_background_comes_back_after_a_hang(

@@ -9,7 +9,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 
-from . import _io
+from . import _executors, _io
 from ._errors import RetryError
 from ._task import Job
 
@@ -23,11 +23,15 @@ def cancelling_task(job: Job) -> Iterator[None]:
     task = asyncio.current_task()
     assert task is not None
     cancelled = False
+    if job.is_counted:
+        _executors.lease_token.set(job.token)
 
     def cancel() -> None:
         nonlocal cancelled
         # Only the handler is cancelled, never what records its end.
         if job.cancel is post and not cancelled:
+            if job.is_counted:
+                job.executor_calls = _executors.calls_of(job.token)
             cancelled = task.cancel()
 
     post: Callable[[], None] = functools.partial(_io.post, task.get_loop(), cancel)

@@ -147,8 +147,7 @@ class Core:
         return lanes[-1]
 
     async def close(self) -> None:
-        for closing in list(self.on_close):
-            await closing()
+        await asyncio.gather(*(closing() for closing in self.on_close))
         for routes in self._lanes.get(_io.loop(), []):
             routes.close()
 

@@ -14,6 +14,24 @@ from collections.abc import Iterator
 from time import monotonic
 from typing import Any, NamedTuple
 
+# As DISCARD ALL, but the driver's prepared statements stay: psycopg 3.2 would not notice their loss.
+# It is one statement, because the driver may prepare this too.
+_RESET = """DO $$
+DECLARE
+    prepared text;
+BEGIN
+    EXECUTE 'CLOSE ALL';
+    SET SESSION AUTHORIZATION DEFAULT;
+    RESET ALL;
+    UNLISTEN *;
+    PERFORM pg_advisory_unlock_all();
+    DISCARD TEMP;
+    DISCARD SEQUENCES;
+    FOR prepared IN SELECT name FROM pg_prepared_statements WHERE from_sql LOOP
+        EXECUTE 'DEALLOCATE ' || quote_ident(prepared);
+    END LOOP;
+END $$"""
+
 
 class _Opened(NamedTuple):
     raw: Any
@@ -76,7 +94,7 @@ class _Connector:
         wrapper, opened = self._wrapper, self._opened
         if opened is None or wrapper.connection is not opened.raw or wrapper.in_atomic_block or wrapper.errors_occurred:
             return
-        if _succeeds(opened.raw, "DISCARD ALL"):
+        if _succeeds(opened.raw, _RESET):
             wrapper.connection = None
             self._kept().append(opened)
 

@@ -88,8 +88,8 @@ class NoEffectError(PermanentError):
 class DependencyUnavailableError(TaskError):
     """A dependency is down. The message is held, for at least `delay` if given, and no failure is counted.
 
-    `dependency` names the one that is down, if the queue has several. In a queue with keys, the message's whole key is held:
-    for `delay`, or else for a few seconds.
+    `dependency` names the one that is down, if the queue has several. In a queue with keys, the message's whole key is held
+    for `delay`, if given. The key then gets one message at a time until one succeeds.
     """
 
     def __init__(self, text: str = "", *, code: str = "", dependency: str = "", delay: float | timedelta | None = None) -> None:

@@ -19,7 +19,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
 from dataclasses import dataclass
 from typing import Any
 
-from . import _bodies, _causes, _isolation, _pb, _stack_trace, _time
+from . import _bodies, _causes, _executors, _isolation, _pb, _stack_trace, _time
 from ._cancel import cancelling_task
 from ._changes import Commit, cut
 from ._core import log
@@ -90,14 +90,19 @@ async def _result_of(job: Job, future: concurrent.futures.Future[Any]) -> Any:
     except asyncio.CancelledError:
         # Work that has begun in an executor cannot be cancelled.
         if job.is_counted and not future.cancel():
+            job.executor_calls = ()
             return await asyncio.wrap_future(future)
         raise
 
 
 async def _resolve(job: Job, value: Any) -> Any:
-    while _is_pending(value):
-        value = await (_result_of(job, value) if isinstance(value, concurrent.futures.Future) else value)
-    return value
+    try:
+        while _is_pending(value):
+            value = await (_result_of(job, value) if isinstance(value, concurrent.futures.Future) else value)
+        return value
+    finally:
+        if job.executor_calls:
+            await _executors.wait_for_abandoned(job.executor_calls)
 
 
 async def _resolve_for_thread(job: Job, value: Any) -> Any:

@@ -6,6 +6,7 @@ It lives on the I/O thread, so a handler that blocks its thread or the caller's 
 from __future__ import annotations
 
 import asyncio
+import atexit
 import collections
 import concurrent.futures
 import contextlib
@@ -45,6 +46,8 @@ _ALL_DOWN = 20
 # The time for a handler that was told to stop, and in a stop for each of the last calls.
 _GRACE = 1
 _LAST_CALLS = 5
+# How long the leases of running handlers may delay the close of a client, or the exit.
+_LAST_RELEASE = 2
 # How long a job may wait for the caller's loop, or for a connection.
 _BEGIN_TIMEOUT = 5
 # A worker ends once all its handlers have been overdue for this many timeouts, and for at least this many seconds.
@@ -57,10 +60,12 @@ _PRUNE_PAUSE = 0.1
 
 # Has an entry for each test server of this process that is skipping time.
 skipping_time: list[object] = []
+# The runs that have ended, but keep the counted leases of running handlers.
+_keeping_leases: set[Run] = set()
 
 WorkerState = Literal["starting", "working", "disconnected", "stalled", "draining", "stopped"]
-"""`starting`: it has not run yet. `disconnected`: its receives fail, and it keeps trying. `stalled`: its loop is blocked, or all
-its handlers are overdue.
+"""`starting`: it has not run yet. `disconnected`: its receives fail, and it keeps trying. `stalled`: its loop is blocked, all
+its handlers are overdue, or one hangs with a lease that a limit counts.
 """
 
 
@@ -92,6 +97,13 @@ async def _verdict(route: Route, job: Job) -> Verdict | None:
     return None if job.stop_requested and not verdict[0].HasField("ack") else verdict
 
 
+@atexit.register
+def release_before_exit() -> None:
+    """Handlers end with the process. Their leases would expire then, which counts as a failure."""
+    releases = [_io.submit(run.release_kept()) for run in list(_keeping_leases) if not run.inherited]
+    concurrent.futures.wait(releases, _LAST_RELEASE)
+
+
 class Run:
     def __init__(
         self, core: Core, settings: WorkerSettings, plan: Plan, caller_loop: asyncio.AbstractEventLoop | None, in_background: bool
@@ -120,7 +132,7 @@ class Run:
         self._ticker: asyncio.TimerHandle | None = None
         self._waiters: list[tuple[Callable[[], object], asyncio.Event]] = []
         self._stopping = self._cut = self._over = False
-        self._disconnected = self._loop_is_blocked = self._is_hung = False
+        self._disconnected = self._loop_is_blocked = self._is_hung = self._hangs_under_limit = False
         self._all_overdue_since: float | None = None
         # The jobs that wait for the caller's loop, and since when.
         self._not_begun: collections.deque[tuple[float, Job]] = collections.deque()
@@ -145,7 +157,7 @@ class Run:
             return "stopped"
         if self._stopping:
             return "draining"
-        if self._loop_is_blocked or self._all_overdue_since is not None:
+        if self._loop_is_blocked or self._hangs_under_limit or self._all_overdue_since is not None:
             return "stalled"
         return "disconnected" if self._disconnected else "working"
 
@@ -236,13 +248,14 @@ class Run:
             self._pruning.cancel()
 
     async def _end(self) -> Worked:
-        """Gives up all but the counted leases of running handlers. Those last until they return, or the client is closed."""
+        """Gives up all but the counted leases of running handlers. Those last until they return, or until `release_kept`."""
         self._over = True
         old, self._leases = self._leases, Leases(self._core, self._settings.lease, self._spawn, self._settled)
         if kept := {job for job in old.held if job.settlement is None}:
             log.warning("the worker has stopped, but %d handlers still run, and keep their leases", len(kept))
             self._leases.held = kept
-            self._core.on_close.add(self._let_leases_expire)
+            self._core.on_close.add(self.release_kept)
+            _keeping_leases.add(self)
         await _io.cancel(list(self._tasks))
         self._threads.close()
         _django_connections.close_kept()
@@ -251,10 +264,18 @@ class Run:
         old.ended["lost"] += len(old.held)
         return Worked(**old.ended)
 
-    async def _let_leases_expire(self) -> None:
-        if not self.inherited:
-            self._leases.held.clear()
-            await _io.cancel(self._tasks)
+    async def release_kept(self) -> None:
+        if self.inherited:
+            return
+        self._collect()
+        for job in self._leases.held:
+            # Released, a message that always hangs would never run out of attempts.
+            self._leases.settle(job, job.timed_out or release())
+        await self._until(lambda: not self._leases.held, _LAST_RELEASE)
+        if self._leases.held:
+            log.warning("%d messages are not released; they fail when their leases end", len(self._leases.held))
+        self._leases.held.clear()
+        await _io.cancel(self._tasks)
 
     async def _keep_pruning(self) -> None:
         while self._plan.prune is not None:
@@ -344,19 +365,20 @@ class Run:
     def _tick(self) -> None:
         self._ticker = None
         if not self._leases.held and (self._over or not self._running):
-            self._core.on_close.discard(self._let_leases_expire)
-            self._all_overdue_since, self._is_hung = None, False
+            self._core.on_close.discard(self.release_kept)
+            _keeping_leases.discard(self)
+            self._watch_for_hang({}, monotonic())
             self._not_begun.clear()
             return
         self._ticker = self._loop.call_later(_TICK, self._watched, self._tick)
         self._collect()
         now = monotonic()
-        overdue = [job for job in self._running if (deadline := job.deadline) is not None and now >= deadline]
+        overdue = {job: deadline for job in self._running if (deadline := job.deadline) is not None and now >= deadline}
         for job in overdue:
             self._time_out(job)
         self._leases.keep(now)
         self._give_back_not_begun(now)
-        self._watch_for_hang(len(overdue), now)
+        self._watch_for_hang(overdue, now)
 
     def _give_back_not_begun(self, now: float) -> None:
         while self._not_begun:
@@ -378,13 +400,15 @@ class Run:
             self._loop_is_blocked = True
             _io.post(self._caller_loop, self._loop.call_soon_threadsafe, resume)
 
-    def _watch_for_hang(self, overdue: int, now: float) -> None:
+    def _watch_for_hang(self, overdue: Mapping[Job, float], now: float) -> None:
+        hung_after = max(_HUNG_AFTER_TIMEOUTS * self._timeout, _HUNG_AFTER_MIN)
+        self._hangs_under_limit = any(job.is_counted and now - since >= hung_after for job, since in overdue.items())
         has_no_connection = overdue and any(budget.is_all_overdue() for budget in self._budgets.values())
-        if self._over or (overdue < self._settings.concurrency and not has_no_connection):
+        if self._over or (len(overdue) < self._settings.concurrency and not has_no_connection):
             self._all_overdue_since, self._is_hung = None, False
         elif self._all_overdue_since is None:
             self._all_overdue_since = now
-        elif now - self._all_overdue_since >= max(_HUNG_AFTER_TIMEOUTS * self._timeout, _HUNG_AFTER_MIN):
+        elif now - self._all_overdue_since >= hung_after:
             if self._stopping or not self._in_background:
                 self._fail(RuntimeError(_HUNG), cut=True)
             elif not self._is_hung:

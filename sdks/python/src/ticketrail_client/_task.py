@@ -6,7 +6,7 @@ import asyncio
 import builtins
 import re
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from time import monotonic
 from typing import Any, TypeVar, overload
@@ -14,6 +14,7 @@ from typing import Any, TypeVar, overload
 from . import _bodies, _pb
 from ._changes import Commit
 from ._errors import RetryError
+from ._executors import ExecutorCall
 from ._hooks import Hooks
 
 T = TypeVar("T")
@@ -39,6 +40,8 @@ class Job:
     deadline: float | None = None
     cancel: Callable[[], object] | None = None
     progress = b""
+    # What it awaited in executors when it was cancelled under a counted lease.
+    executor_calls: Sequence[ExecutorCall] = ()
     # The thread of a `def` handler, and whether it ends with the job.
     thread: int | None = None
     thread_ends = False

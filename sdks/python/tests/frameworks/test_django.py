@@ -332,6 +332,26 @@ def test_jobs_keep_a_connection_but_not_its_state(node: Server, monkeypatch: pyt
     until(lambda: is_gone(second))
 
 
+def test_a_reset_keeps_only_the_prepared_statements_of_the_driver(node: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(connection.settings_dict, "CONN_MAX_AGE", 600)
+    monkeypatch.setitem(connection.settings_dict, "OPTIONS", {"server_side_binding": True, "prepare_threshold": 0})
+    jobs = get_client().queue("jobs")
+
+    def handle(body: object) -> Any:
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT current_user, min(prepare_time)::text FROM pg_prepared_statements")
+            found = cursor.fetchone()
+            cursor.execute("PREPARE mine AS SELECT 1")
+            cursor.execute("CREATE TEMP TABLE mine ()")
+            cursor.execute("DECLARE mine CURSOR WITH HOLD FOR SELECT 1")
+            cursor.execute("SET ROLE pg_monitor")
+        return found
+
+    with jobs.worker(handle):
+        first, *later = [jobs.result(jobs.send(1, max_attempts=1).id).output() for _ in range(3)]
+    assert later == [first, first]
+
+
 @pytest.mark.parametrize("threads", [3, 2])
 def test_async_jobs_keep_to_their_connections(node: Server, monkeypatch: pytest.MonkeyPatch, threads: int) -> None:
     monkeypatch.setattr(_isolation, "_ORM_THREADS", threads)

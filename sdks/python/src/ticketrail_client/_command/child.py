@@ -16,7 +16,7 @@ from time import monotonic, sleep
 from typing import Any
 
 from .._errors import RefusedError
-from .._run import Run
+from .._run import Run, release_before_exit
 from .._task import Job
 from .._worker import AsyncWorker, BaseWorker
 from .options import CUT, STATES, Options, Status, log_to_stderr
@@ -85,6 +85,7 @@ def _obey(runs: list[Run], orders: Connection, status: Status) -> None:
     if any(run.has_handlers for run in runs):
         # An ordinary exit might wait for them.
         code = _exit_code(runs, status)
+        release_before_exit()
         logging.shutdown()
         with contextlib.suppress(OSError, ValueError):
             sys.stdout.flush()
