@@ -9,6 +9,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -36,6 +37,7 @@ type Client struct {
 	sends        *sharing[*wire.EnqueueResult]
 	publishes    *sharing[*wire.PublishResult]
 	starts       *sharing[*wire.SagaPartResult]
+	drained      sync.Map // has each *worker from the end of its drain until it holds no lease
 }
 
 // A ClientOption is a setting for [NewClient].
@@ -180,8 +182,12 @@ func NewClient(options ...ClientOption) (*Client, error) {
 // Namespace returns the client's namespace.
 func (c *Client) Namespace() string { return c.namespace }
 
-// Close closes the connections, which ends all calls. Stop the client's workers first.
-func (c *Client) Close() error { return c.lanes.close() }
+// Close closes the connections, which ends all calls. Stop the client's workers first. Close gives back the leases of handlers
+// that have outlived them, which takes at most 2 s, so call it before the process exits.
+func (c *Client) Close() error {
+	c.endOutliving()
+	return c.lanes.close()
+}
 
 func (c *Client) log() *slog.Logger { return cmp.Or(c.logger, slog.Default()) }
 

@@ -18,6 +18,8 @@ const (
 	restTime = time.Second
 	// From this many unavailable results in a row, more is down than a few keys.
 	allDownFrom = 20
+	// How long a leased message waits for a connection before it is given back.
+	connectionWait = time.Second
 )
 
 // A job is one delivery, from its arrival to its settlement.
@@ -84,17 +86,20 @@ func (j *job) run() {
 	err := errExited
 	// This is deferred so that it also runs after runtime.Goexit.
 	defer func() { j.conclude(done, err) }()
+	mayBegin := true
 	if j.connected != nil {
 		defer w.connections.giveBack(j)
 		// This waits only if another worker has taken the free connections during the receive.
 		select {
 		case <-j.connected:
+		case <-time.After(connectionWait):
+			mayBegin = false
 		case <-j.ctx.Done():
 		case <-w.running.Done():
 		}
 	}
 	w.mu.Lock()
-	j.begun = w.running.Err() == nil && j.ctx.Err() == nil
+	j.begun = mayBegin && w.running.Err() == nil && j.ctx.Err() == nil
 	w.mu.Unlock()
 	if j.begun {
 		done, err = w.client.hooks.aroundHandler(j.ctx, j.task, func(ctx context.Context) (outcome, error) { return w.handle(ctx, j) })
@@ -279,11 +284,16 @@ func (j *job) whileOverdue(overdue error, returned <-chan struct{}) {
 	defer w.update(func() { w.overdue--; j.overdue.Store(false) })
 	switch {
 	case j.counted:
-		select {
-		case <-returned:
-		case <-time.After(graceTime):
+		if j.ctx.Err() == nil {
+			w.update(func() { j.late = overdue })
+		}
+		if staysOpen(returned, graceTime) {
 			w.client.log().Warn("ticketrail: a handler is still running after its timeout, and keeps its lease until it returns",
 				append(j.logFields(), "queue", j.queue)...)
+		}
+		if staysOpen(returned, w.hungAfter()-graceTime) {
+			w.update(func() { w.hungCounted++ })
+			defer w.update(func() { w.hungCounted-- })
 		}
 	case j.ctx.Err() != nil:
 		j.decide(release(), nil)
@@ -291,4 +301,13 @@ func (j *job) whileOverdue(overdue error, returned <-chan struct{}) {
 		j.fail(overdue)
 	}
 	<-returned
+}
+
+func staysOpen(done <-chan struct{}, wait time.Duration) bool {
+	select {
+	case <-done:
+		return false
+	case <-time.After(wait):
+		return true
+	}
 }

@@ -14,7 +14,8 @@ const (
 	WorkerWorking WorkerState = "working"
 	// WorkerDisconnected means that its receives fail, and it keeps trying.
 	WorkerDisconnected WorkerState = "disconnected"
-	// WorkerStalled means that all its handlers, or all that hold its pool's connections, are past their timeout.
+	// WorkerStalled means that all its handlers, or all that hold its pool's connections, are past their timeout; or that
+	// one whose lease a max_leased counts has been so for five timeouts and at least 5 s.
 	WorkerStalled WorkerState = "stalled"
 	// WorkerDraining means that it receives no more, and waits for its handlers.
 	WorkerDraining WorkerState = "draining"
@@ -34,24 +35,31 @@ func WithStateListener(listener func(WorkerState)) WorkerOption {
 type health struct {
 	ending       WorkerState // empty, draining or stopped
 	disconnected bool
-	overdue      int // handlers that are past their timeout
+	overdue      int       // handlers that are past their timeout
+	hungCounted  int       // those of them that hang with a counted lease
+	allOverdueAt time.Time // since when no handler can begin; zero if one can
 	state        WorkerState
-	stateSince   time.Time
 }
 
 // report brings the state up to date. The worker's lock must be held, so that the listener gets the states in their order.
 func (w *worker) report() {
+	allOverdue := w.overdue >= w.concurrency || w.connections.allOverdue()
+	if !allOverdue {
+		w.allOverdueAt = time.Time{}
+	} else if w.allOverdueAt.IsZero() {
+		w.allOverdueAt = time.Now()
+	}
 	state := WorkerWorking
 	switch {
 	case w.ending != "":
 		state = w.ending
-	case w.overdue >= w.concurrency, w.connections.allOverdue():
+	case allOverdue, w.hungCounted > 0:
 		state = WorkerStalled
 	case w.disconnected:
 		state = WorkerDisconnected
 	}
 	if state != w.state {
-		w.state, w.stateSince = state, time.Now()
+		w.state = state
 		if w.listener != nil {
 			w.listener(state)
 		}
@@ -60,5 +68,8 @@ func (w *worker) report() {
 
 // isHung reports that no slot can be expected to become free again. The worker's lock must be held.
 func (w *worker) isHung() bool {
-	return w.state == WorkerStalled && w.overdue > 0 && time.Since(w.stateSince) >= max(5*w.timeout, 5*time.Second)
+	return w.overdue > 0 && !w.allOverdueAt.IsZero() && time.Since(w.allOverdueAt) >= w.hungAfter()
 }
+
+// hungAfter returns how long a handler is overdue before it counts as hung.
+func (w *worker) hungAfter() time.Duration { return max(5*w.timeout, 5*time.Second) }

@@ -206,6 +206,8 @@ func runWorker(
 			j.decide(release(), nil)
 		}
 	}
+	client.drained.Store(w, nil)
+	context.AfterFunc(alive, func() { client.drained.Delete(w) })
 	<-recovered
 	w.flush(flushed)
 	return err
@@ -230,13 +232,6 @@ func (w *worker) flush(deadline time.Time) {
 		"messages", len(unsettled), "error", cmp.Or(cause, context.DeadlineExceeded))
 	for _, j := range unsettled {
 		w.update(j.end)
-	}
-}
-
-// awaitOutliving waits until the jobs that have outlived the worker are settled, or the client is closed.
-func (w *worker) awaitOutliving() {
-	for ended := false; !ended && !w.client.lanes.isClosed(); {
-		ended = w.await(w.alive, keepEvery, func() bool { return len(w.jobs) == 0 })
 	}
 }
 

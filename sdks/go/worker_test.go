@@ -136,6 +136,58 @@ func TestACountedLeaseOutlastsTheWorker(t *testing.T) {
 	n.await("settled counted: Ack", 1)
 }
 
+func TestClosingReleasesALeaseThatHasOutlastedTheWorker(t *testing.T) {
+	counted := delivery("counted")
+	counted.Limited = true
+	n := newWorkerNode(t, refuseNothing, counted)
+	stop := n.work(n.hang)
+	n.await("began", 1)
+	stop()
+	same(t, "the error of Close", n.client.Close(), nil)
+	n.await("settled counted: Release", 1)
+}
+
+func (n *workerNode) hang(context.Context, string, *Task) (any, error) {
+	fmt.Fprintln(n, "began")
+	<-n.t.Context().Done()
+	return nil, nil
+}
+
+func TestAHungHandlerWithACountedLeaseStallsTheWorker(t *testing.T) {
+	for _, ending := range []string{"returns", "is abandoned"} {
+		t.Run(ending, func(t *testing.T) {
+			counted := delivery("counted")
+			counted.Limited, counted.OwnLimitsOnly = true, true
+			n := newWorkerNode(t, refuseNothing, counted)
+			hanging, proceed := context.WithCancel(t.Context())
+			defer proceed()
+			stop := n.work(func(context.Context, string, *Task) (any, error) { <-hanging.Done(); return nil, nil },
+				WithTimeout(time.Second), WithStateListener(func(state WorkerState) { fmt.Fprintln(n, "is", state) }))
+			n.await("is stalled", 1)
+			if ending == "returns" {
+				proceed()
+				n.await("is working", 2)
+			}
+			stop()
+			same(t, "the error of Close", n.client.Close(), nil)
+			n.await("settled counted: Retry TIMEOUT", 1)
+		})
+	}
+}
+
+func TestAMessageThatGetsNoConnectionIsGivenBack(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	full := &connections{limit: 1, jobs: []*job{{}}}
+	w := &worker{client: &Client{}, connections: full, running: ctx, handling: ctx, alive: ctx, verdicts: make(chan *job, 1)}
+	j := w.newJob(delivery("waiting"), time.Now())
+	full.take(j)
+	j.run()
+	same(t, "released while the worker runs", j.verdict.GetRelease() != nil && ctx.Err() == nil, true)
+	same(t, "the jobs of the pool", len(full.jobs), 1)
+}
+
 // restCounter is the context of a worker, which a slot asks for its end only when it rests.
 type restCounter struct {
 	context.Context
