@@ -21,7 +21,7 @@ import { Pool, type PoolClient } from "pg";
 
 import { hook, install, schedule, throughOutbox } from "./applications.js";
 import { commitOf, contextOf, errorOf, messageOf, print, refOf, type Command, type Input } from "./protocol.js";
-import { follow, participate, type Effect } from "./script.js";
+import { follow, participate, stubbornHandlersEnded, type Effect } from "./script.js";
 import { together, writeOf } from "./together.js";
 
 let connected: { client: Client; command: Command } | undefined;
@@ -163,7 +163,8 @@ function effectOf(db: PoolClient, key: string): Effect {
 }
 
 function inBackground(working: Promise<void>): object {
-  working.then(
+  // As in a program that does not call `exit`, a handler that still runs keeps the process alive.
+  working.then(stubbornHandlersEnded).then(
     () => process.exit(0),
     (error: unknown) => print({ event: "failed", error: errorOf(error) }),
   );

@@ -13,6 +13,13 @@ export type Effect = (sql: string | undefined) => Promise<unknown>;
 
 const stored = new AsyncLocalStorage<string>();
 
+/** The handlers that go on although they were told to stop. */
+const stubborn = new Set<Task>();
+
+export async function stubbornHandlersEnded(): Promise<void> {
+  while (stubborn.size > 0) await sleep(10);
+}
+
 export function participate(client: Client, input: Input, call: Call, effect?: Effect): Promise<unknown> {
   const began = {
     undo: call.undo,
@@ -57,9 +64,11 @@ export async function follow(client: Client, input: Input, task: Task, more?: { 
       wasTold = true;
       print({ event: "told", key });
       if (script.waits !== "stubbornly") task.signal.throwIfAborted();
+      stubborn.add(task);
     }
     await sleep(10);
   }
+  stubborn.delete(task);
   print({ event: "ended", key, undo: more?.undo });
   return end(script);
 }

@@ -84,7 +84,8 @@ export class Client {
 
   /**
    * Closes the connections once their calls have ended. A later call connects again, and workers go on. A program need not call
-   * this: an idle client does not keep it alive. The leases of handlers that have outlived their workers are left to expire.
+   * this: an idle client does not keep it alive. Like the exit of the process, it gives back the leases of handlers that have
+   * outlived their workers, and blocks for up to 2 s to do so.
    */
   close(): void {
     this.#core.close();

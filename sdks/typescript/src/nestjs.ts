@@ -8,16 +8,25 @@ import { DiscoveryModule, DiscoveryService, ModulesContainer } from "@nestjs/cor
 import { Client, ConfigError, Participant, PostgresInbox, RefusedError } from "./index.js";
 import type { ClientOptions, MemoryInbox, ParticipantOptions, UndoOptions, WorkerOptions } from "./index.js";
 import { declaredOn, type Declared } from "./nestjs/decorators.js";
+import { waits } from "./waits.js";
 
 export { Handle, Step, Undo } from "./nestjs/decorators.js";
 export type { HandleOptions, StepOptions, TransactionOption, UndoStepOptions } from "./nestjs/decorators.js";
 
 const OPTIONS = Symbol("TicketrailOptions");
 /** Hides the module's own options from the client, which warns of those that it does not know. */
-const MODULE_OPTIONS = { inbox: undefined, workers: undefined, participant: undefined, onError: undefined };
+const MODULE_OPTIONS = {
+  inbox: undefined,
+  workers: undefined,
+  participant: undefined,
+  onError: undefined,
+  startupWaitMs: undefined,
+};
 /** The most queues of one participant. */
 const QUEUES_MAX = 16;
 const RESTART_DELAY_MS = 1_000;
+const STARTUP_WAIT_MS = 60_000;
+const STARTUP_WAIT_MAX_MS = 2 ** 31 - 1;
 
 /** The settings of the client, and of the workers. */
 export interface TicketrailOptions extends ClientOptions {
@@ -25,6 +34,8 @@ export interface TicketrailOptions extends ClientOptions {
   inbox?: MemoryInbox | PostgresInbox<unknown> | undefined;
   /** The options of all workers. With `false`, this process runs none, and only sends. */
   workers?: Omit<WorkerOptions, "signal"> | false | undefined;
+  /** The longest time for which workers wait for the `onApplicationBootstrap` hooks; 0 starts them first. Default 60 s. */
+  startupWaitMs?: number | undefined;
   /** The options of steps and undos. */
   participant?: ParticipantOptions | undefined;
   /**
@@ -92,6 +103,9 @@ interface Found extends Declared {
 class Workers {
   readonly #stop = new AbortController();
   #running: Promise<void>[] = [];
+  #started: Promise<void> | undefined;
+  #startupTimer: NodeJS.Timeout | undefined;
+  readonly #startEarly = () => void this.#start().catch(this.options.onError ?? throwUncaught);
 
   constructor(
     private readonly client: Client,
@@ -104,7 +118,38 @@ class Workers {
     for (const module of modules.values()) if (module.metatype === TicketrailModule) module.distance = -1;
   }
 
-  async onApplicationBootstrap(): Promise<void> {
+  /** The bootstrap hooks come next. The workers wait for those, but one of them may in turn wait for a job. */
+  async onModuleInit(): Promise<void> {
+    const { workers, logger = new Logger("Ticketrail"), startupWaitMs: ms = STARTUP_WAIT_MS } = this.options;
+    if (!(typeof ms === "number" && ms >= 0 && ms <= STARTUP_WAIT_MAX_MS)) {
+      throw new ConfigError(`expected startupWaitMs from 0 to ${STARTUP_WAIT_MAX_MS}, but got ${String(ms)}`);
+    }
+    if (ms === 0) return this.#start();
+    if (workers === false || discover(this.discovery).length === 0) return;
+    waits.subscribe(this.#startEarly);
+    this.#startupTimer = setTimeout(() => {
+      this.#startEarly();
+      const advice = "set startupWaitMs to the time that its hooks need, or to 0";
+      logger.warn(`ticketrail: the workers start although the application is not ready after ${ms} ms; ${advice}`);
+    }, ms);
+  }
+
+  onApplicationBootstrap(): Promise<void> {
+    return this.#start();
+  }
+
+  #start(): Promise<void> {
+    this.#endWait();
+    return (this.#started ??= this.#startAll());
+  }
+
+  #endWait(): void {
+    clearTimeout(this.#startupTimer);
+    // Not at once: some versions of Node.js fail if a subscriber leaves during a message.
+    queueMicrotask(() => waits.unsubscribe(this.#startEarly));
+  }
+
+  async #startAll(): Promise<void> {
     const { workers } = this.options;
     if (workers === false) return;
     const found = discover(this.discovery);
@@ -120,6 +165,7 @@ class Workers {
 
   /** This is the first hook of a shutdown. */
   async onModuleDestroy(): Promise<void> {
+    this.#endWait();
     this.#stop.abort();
     await Promise.allSettled(this.#running);
   }

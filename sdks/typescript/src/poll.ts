@@ -1,4 +1,5 @@
 import { inRange, now, sleep } from "./time.js";
+import { waits } from "./waits.js";
 
 /** Proxies cut calls that are silent for a minute. */
 const HOLD_MAX_MS = 30_000;
@@ -10,6 +11,7 @@ export async function pollUntil<T>(
   look: (waitMs: number) => Promise<T | undefined>,
 ): Promise<T | undefined> {
   const ends = now() + inRange("timeoutMs", timeoutMs, 0, Infinity);
+  if (timeoutMs > 0) waits.publish(undefined);
   for (let pause = 50; ; pause = Math.min(pause * 1.5, 1_000)) {
     const askedAt = now();
     const found = await look(Math.min(Math.max(ends - askedAt, 0), HOLD_MAX_MS));

@@ -7,7 +7,7 @@ import { promisify } from "node:util";
 
 import { create, toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
-import { Client, MemoryInbox, Participant, progressOf, type Task } from "@ticketrail/client";
+import { Client, MemoryInbox, Participant, PostgresInbox, progressOf, type Task } from "@ticketrail/client";
 
 import { Rests } from "../src/keeper/rests.js";
 import * as wire from "../src/wire.js";
@@ -93,20 +93,45 @@ test("a counted lease outlasts the worker", async (t) => {
 });
 
 test("a process waits for the settlement of such a lease, but not for its handler", async (t) => {
-  for (const [last, settlements] of [
-    ["", 0],
-    ["proceed();", 1],
+  for (const [last, verdict] of [
+    ["", "release"],
+    ["process.exit();", "release"],
+    ["client.close(); process.removeAllListeners('exit'); process.exit();", "release"],
+    ["proceed();", "ack"],
   ] as const) {
-    const { address, count } = await node(t, { counted: { limited: true } });
+    const { address, count, seen } = await node(t, { counted: { limited: true } });
     const program = `
       import { Client } from "@ticketrail/client";
-      let stop = new AbortController(), proceed;
+      let client = new Client(), stop = new AbortController(), proceed;
       const handler = () => (stop.abort(), new Promise((resolve) => (proceed = resolve)));
-      await new Client().queue("q").work(handler, { signal: stop.signal, drainMs: 0 }); ${last}`;
+      await client.queue("q").work(handler, { signal: stop.signal, drainMs: 0 }); ${last}`;
     const options = { env: { TICKETRAIL_ADDR: address }, timeout: 60_000 };
     await promisify(execFile)(process.execPath, ["--input-type=module", "-e", program], options);
-    assert.equal(count("settled"), settlements);
+    await seen(`settled counted: ${verdict}`);
+    assert.equal(count("settled"), 1);
   }
+});
+
+test("a hung handler with a counted lease stalls the worker until it returns", async (t) => {
+  const { queue, gate, proceed } = await node(t, { counted: { limited: true } });
+  const states: string[] = [];
+  await during(
+    (signal) => queue.work(() => gate, { signal, timeoutMs: 1_000, onState: (state) => states.push(state) }),
+    async () => {
+      await until("the stall", () => states.includes("stalled"));
+      proceed();
+      await until("its end", () => states.at(-1) === "working");
+    },
+  );
+});
+
+test("a message that gets no connection is given back", async (t) => {
+  const { queue, gate, proceed, seen } = await node(t, { first: {}, second: {} });
+  const pool = { options: { max: 2 }, connect: () => gate.then(() => assert.fail("no database")), on: () => undefined };
+  await during(
+    (signal) => queue.workInTransaction(new PostgresInbox(pool), () => undefined, { signal }),
+    () => seen("settled second: release").finally(proceed),
+  );
 });
 
 test("a held key rests a slot only if everything is down", () => {

@@ -104,6 +104,48 @@ test("workers start after all other hooks, and stop before them", async () => {
   assert.deepEqual(events, ["ready", "working", "draining", "stopped", "closed"]);
 });
 
+test("a bootstrap hook that waits for a result or a saga starts the workers", async () => {
+  await server.apply(
+    "queues: { warm: { outcome_retention: 1h } }\nsagas: { warm: { deadline: 1h, steps: [{ name: a, queue: warm }] } }",
+  );
+  for (const wait of [
+    async (client: Client) => client.queue("warm").result(await client.queue("warm").send(1)),
+    (client: Client) =>
+      client
+        .saga("warm")
+        .start("w-1", 1)
+        .then(() => client.saga("warm").wait("w-1")),
+  ]) {
+    class Cache {
+      constructor(@Inject(Client) readonly client: Client) {}
+      async onApplicationBootstrap() {
+        assert.ok(await wait(this.client));
+      }
+      @Handle("warm")
+      run() {}
+    }
+    await (await start([Cache], { startupWaitMs: 120_000 })).close();
+  }
+});
+
+test("workers wait for bootstrap hooks only for a time, and start once", async () => {
+  for (const startupWaitMs of [0, 50]) {
+    const events: string[] = [];
+    class Cache {
+      async onApplicationBootstrap() {
+        await until("the worker", () => events.includes("working"));
+      }
+      @Handle("cached")
+      run() {}
+    }
+    const note = (event: string) => events.push(event);
+    await (await start([Cache], { startupWaitMs, logger: { warn: note }, workers: { onState: note } })).close();
+    const count = (text: string) => events.filter((event) => event.includes(text)).length;
+    assert.deepEqual([count("stopped"), count("startupWaitMs")], [1, startupWaitMs === 0 ? 0 : 1]);
+  }
+  await assert.rejects(start([], { startupWaitMs: -1 }), /startupWaitMs/);
+});
+
 test("a worker comes back after a hang", async (t) => {
   const events: string[] = [];
   class Printer {

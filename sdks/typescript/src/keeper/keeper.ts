@@ -12,6 +12,7 @@ import type { Failure, Verdict } from "../worker/verdict.js";
 import { deliveredOf } from "./delivered.js";
 import { Leases, type Lease } from "./leases.js";
 import { QueueOrder } from "./order.js";
+import { Overdue } from "./overdue.js";
 import { Rests, type Resting } from "./rests.js";
 import { QUIET_MS, REPORT_EVERY_MS, Settler } from "./settler.js";
 
@@ -22,9 +23,6 @@ const EMPTY_PAUSE_MS = 100;
 const GRACE_MS = 1_000;
 /** How long the program's event loop may take to begin a handler. */
 const BEGIN_TIMEOUT_MS = 5_000;
-/** A worker ends once all its handlers have been overdue for this many timeouts, and for at least this long. */
-const HUNG_AFTER_TIMEOUTS = 5;
-const HUNG_AFTER_MIN_MS = 5_000;
 const RELEASE: Verdict = { kind: "release" };
 
 /** A delivery whose handler has not returned, or whose lease is not settled. */
@@ -65,9 +63,7 @@ export class Keeper {
   #running = 0;
   #settling = 0;
   #reportAt: number | undefined;
-  /** The deliveries whose handlers are past their timeout. */
-  readonly #overdue = new Set<number>();
-  #hungTimer: NodeJS.Timeout | undefined;
+  readonly #overdue: Overdue;
   #isHung = false;
   #isLoopBlocked = false;
   #isDisconnected = false;
@@ -80,6 +76,11 @@ export class Keeper {
     this.#free = start.concurrency;
     this.#room = start.needsRoom ? 0 : Infinity;
     this.#order = new QueueOrder(start.queues, start.undoQueues);
+    const allHung = () => {
+      this.#isHung = true;
+      this.#stop();
+    };
+    this.#overdue = new Overdue(start.concurrency, { stalled: () => this.#reportState(), allHung });
     const ended = this.#ended.signal;
     this.#settler = new Settler(rpc, ended, (text) => this.#warn(text));
     const events = { over: (held: Held) => this.#onLeaseExpired(held), lost: (held: Held) => this.#lost(held) };
@@ -101,8 +102,11 @@ export class Keeper {
       if (held.state === "open") kept.push(held);
       else this.#leases.drop(held);
     }
-    this.#post({ type: "ended", refusal, isHung: this.#isHung, keepsLeases: kept.length > 0 });
+    const done = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+    this.#post({ type: "ended", refusal, isHung: this.#isHung, keepsLeases: kept.length > 0, done });
     await this.#until(() => kept.every(({ state }) => state === "settled"));
+    Atomics.store(done, 0, 1);
+    Atomics.notify(done, 0);
     this.#ended.abort();
     this.#start.port.close();
   }
@@ -233,19 +237,12 @@ export class Keeper {
     } else {
       this.#settle(held, failure);
     }
-    if (this.#overdue.add(held.serial).size >= this.#start.concurrency) {
-      const end = () => {
-        this.#isHung = true;
-        this.#stop();
-      };
-      this.#hungTimer ??= setTimeout(end, Math.min(Math.max(HUNG_AFTER_TIMEOUTS * ms, HUNG_AFTER_MIN_MS), TIMER_MAX_MS));
-    }
-    this.#reportState();
+    this.#overdue.add(held.serial, ms, held.isCounted);
   }
 
   #reportState(): void {
     let state: WorkerState = this.#isDisconnected ? "disconnected" : "working";
-    if (this.#isLoopBlocked || this.#hungTimer) state = "stalled";
+    if (this.#isLoopBlocked || this.#overdue.isStalled) state = "stalled";
     if (this.#stopping.signal.aborted) state = "draining";
     if (state !== this.#state) this.#post({ type: "state", state });
     this.#state = state;
@@ -253,6 +250,8 @@ export class Keeper {
 
   #onMessage(message: ToKeeper): void {
     if (message.type === "stop") return this.#stop();
+    // A timeout still counts, or a message that always hangs would come for ever.
+    if (message.type === "abandon") return this.#held.forEach((held) => this.#settle(held, held.late ?? RELEASE));
     if (message.type === "skipping") return this.#rests.setSkipping(message.isSkipping);
     if (message.type === "room") {
       if (message.batches === this.#batches) this.#room = message.room;
@@ -283,10 +282,7 @@ export class Keeper {
     if (!held) return;
     held.hasReturned = true;
     this.#running--;
-    if (this.#overdue.delete(serial)) {
-      clearTimeout(this.#hungTimer);
-      this.#hungTimer = undefined;
-    }
+    this.#overdue.delete(serial);
     const verdict = held.late ?? result;
     this.#rests.note(held, verdict.kind);
     this.#settle(held, verdict);

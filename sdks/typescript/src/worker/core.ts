@@ -10,6 +10,7 @@ import { isInTransaction } from "../saga/scope.js";
 import type { ClientOptions, Logger, Settings } from "../settings.js";
 import { Sharing } from "../sharing.js";
 import { telemetry } from "../telemetry.js";
+import { abandon } from "./outliving.js";
 import type { FromThread, Start, ToThread } from "./protocol.js";
 
 let hasWarnedOfDirectCall = false;
@@ -90,7 +91,7 @@ export class Core {
   close(): void {
     this.sharing.flush();
     this.rpc.close();
-    for (const port of this.#thread?.outliving ?? []) port.close();
+    abandon([...(this.#thread?.outliving ?? [])]);
   }
 
   /** Starts a keeper. Call the returned function once its worker has ended: with the port, if it goes on until that closes. */

@@ -78,6 +78,8 @@ export type ToKeeper =
   | { type: "pong" }
   /** A test server begins or ends to skip time. */
   | { type: "skipping"; isSkipping: boolean }
+  /** Settle the leases that have outlived the worker, without their handlers. */
+  | { type: "abandon" }
   | { type: "stop" };
 
 export type FromKeeper =
@@ -97,5 +99,7 @@ export type FromKeeper =
       type: "ended";
       isHung: boolean;
       keepsLeases: boolean;
+      /** Becomes 1 once those leases are settled. */
+      done: Int32Array;
       refusal?: { message: string; reason: string; metadata: Readonly<Record<string, string>> };
     };

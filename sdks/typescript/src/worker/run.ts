@@ -10,6 +10,7 @@ import { inRange, now, TIMER_MAX_MS, timers, wholeInRange } from "../time.js";
 import type { Connections } from "./connections.js";
 import type { Core } from "./core.js";
 import { Job, type Host, type Work } from "./job.js";
+import { abandonAtExit } from "./outliving.js";
 import { claim, FLUSH_MS, type FromKeeper, type Limit, type ToKeeper } from "./protocol.js";
 import { markRunning, markStarting } from "./starting.js";
 import type { Task, WorkerOptions, WorkerState } from "./task.js";
@@ -17,6 +18,8 @@ import type { Failure, Verdict } from "./verdict.js";
 
 /** Handlers are started for this long at a time. Then the event loop gets a turn, for verdicts, signals and timers. */
 const SLICE_MS = 5;
+/** How long a leased message waits for a connection before it is given back. */
+const CONNECTION_WAIT_MS = 1_000;
 const RELEASE: Verdict = { kind: "release" };
 
 /** Where a worker's messages come from, and what their handlers need. */
@@ -57,17 +60,25 @@ export async function runWorker(core: Core, source: Source, options: WorkerOptio
   let outliving: MessagePort | undefined;
   onAbort(signal, stop);
   try {
-    const { isHung, keepsLeases, refusal } = await new Promise<Extract<FromKeeper, { type: "ended" }>>((resolve, reject) => {
-      port1.on("message", (message: FromKeeper) => {
-        if (message.type === "state") report(message.state);
-        else if (message.type === "receiving") endStart();
-        else if (message.type === "ended") resolve(message);
-        else handlers.onMessage(message);
-      });
-      const needsRoom = source.connections !== undefined;
-      leaveThread = core.startKeeper({ port: port2, queues, undoQueues, needsRoom, concurrency, leaseMs, drainMs, name }, reject);
-    });
-    if (keepsLeases) outliving = port1;
+    const { isHung, keepsLeases, done, refusal } = await new Promise<Extract<FromKeeper, { type: "ended" }>>(
+      (resolve, reject) => {
+        port1.on("message", (message: FromKeeper) => {
+          if (message.type === "state") report(message.state);
+          else if (message.type === "receiving") endStart();
+          else if (message.type === "ended") resolve(message);
+          else handlers.onMessage(message);
+        });
+        const needsRoom = source.connections !== undefined;
+        leaveThread = core.startKeeper(
+          { port: port2, queues, undoQueues, needsRoom, concurrency, leaseMs, drainMs, name },
+          reject,
+        );
+      },
+    );
+    if (keepsLeases) {
+      outliving = port1;
+      abandonAtExit(port1, done);
+    }
     if (isHung) throw new Error("expected handlers that end at their timeout, but all of them hang");
     if (refusal) throw new RefusedError(refusal.message, refusal);
   } finally {
@@ -156,6 +167,7 @@ class Handlers {
 
   end(): void {
     this.#hasEnded = true;
+    this.#flush();
     this.#source.connections?.workers.delete(this.#onRoom);
     this.#interrupt([...this.#jobs.keys()], "the worker has ended");
   }
@@ -191,7 +203,9 @@ class Handlers {
   async #beginWith(connections: Connections, job: Job): Promise<void> {
     // The signal closes the connection, even if the handler goes on.
     onAbort(job.task.signal, () => connections.giveBack(job));
+    const timer = timers.setTimeout(() => this.#interrupt([job.serial], "no connection is free"), CONNECTION_WAIT_MS);
     await connections.take(job);
+    timers.clearTimeout(timer);
     this.#begin(job);
   }
 
@@ -209,6 +223,8 @@ class Handlers {
     if (this.#hasEnded && !this.#isClosed) {
       timers.clearTimeout(this.#flushTimer);
       this.#flushTimer = timers.setTimeout(() => undefined, FLUSH_MS);
+      // The process may exit before the next turn.
+      return this.#flush();
     }
     if (job.deadline === Infinity) return this.#askForTurn();
     // If another handler blocked the loop before the next turn, the keeper would take this one for late. A microtask is soon

@@ -79,7 +79,7 @@ export interface SagaStep extends SagaKey {
  * What a worker does, for a health check.
  *
  * - `disconnected`: its receives fail, and it keeps trying.
- * - `stalled`: the event loop was blocked, or all handlers are past their timeout.
+ * - `stalled`: the event loop was blocked, all handlers are past their timeout, or one hangs with a lease that a limit counts.
  */
 export type WorkerState = "working" | "disconnected" | "stalled" | "draining" | "stopped";
 

@@ -1,0 +1,43 @@
+import { TIMER_MAX_MS } from "../time.js";
+
+/** A handler hangs once it has been overdue for this many timeouts, and for at least this long. */
+const HUNG_AFTER_TIMEOUTS = 5;
+const HUNG_AFTER_MIN_MS = 5_000;
+
+/** The deliveries whose handlers are past their timeout. */
+export class Overdue {
+  /** Those with a counted lease have a timer. */
+  readonly #all = new Map<number, NodeJS.Timeout | undefined>();
+  readonly #hungCounted = new Set<number>();
+  #allHungTimer: NodeJS.Timeout | undefined;
+
+  constructor(
+    private readonly concurrency: number,
+    private readonly events: { stalled(): void; allHung(): void },
+  ) {}
+
+  /** A single counted lease may be all that its limit allows. */
+  get isStalled(): boolean {
+    return this.#all.size >= this.concurrency || this.#hungCounted.size > 0;
+  }
+
+  add(serial: number, timeoutMs: number, isCounted: boolean): void {
+    const hungMs = Math.min(Math.max(HUNG_AFTER_TIMEOUTS * timeoutMs, HUNG_AFTER_MIN_MS), TIMER_MAX_MS);
+    const stall = () => {
+      this.#hungCounted.add(serial);
+      this.events.stalled();
+    };
+    this.#all.set(serial, isCounted ? setTimeout(stall, hungMs) : undefined);
+    if (this.#all.size < this.concurrency) return;
+    this.#allHungTimer ??= setTimeout(() => this.events.allHung(), hungMs);
+    this.events.stalled();
+  }
+
+  delete(serial: number): void {
+    clearTimeout(this.#all.get(serial));
+    if (!this.#all.delete(serial)) return;
+    this.#hungCounted.delete(serial);
+    clearTimeout(this.#allHungTimer);
+    this.#allHungTimer = undefined;
+  }
+}
