@@ -2,6 +2,7 @@ package io.github.ticketrail.client;
 
 import java.time.Instant;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
@@ -18,7 +19,12 @@ final class Cancellation {
     /** A handler hangs when it is overdue for so many timeouts, and at least for so long. */
     private static final int HUNG_TIMEOUTS = 5;
     private static final long HUNG_LEAST = 5 * Time.SECOND;
+    private static final long INTERRUPT_RETRY = 20 * Time.MILLISECOND;
+    /** I/O in these classes ignores the interrupt of a platform thread. That of a virtual thread closes the socket. */
+    private static final Set<String> SOCKETS = Set.of("sun.nio.ch.NioSocketImpl", "java.net.DatagramSocket");
 
+    /** Whether the interrupt waits for the end of socket I/O: the socket may be shared, and the work at its other end would go on. */
+    volatile boolean sparesSockets;
     private @Nullable Thread thread;
     private @Nullable StatementCanceller statements;
     private volatile @Nullable Limit limit;
@@ -67,10 +73,25 @@ final class Cancellation {
         }
     }
 
-    private synchronized void interrupt() {
+    private void interrupt() {
+        if (!tryInterrupt()) {
+            Threads.daemon("ticketrail-interrupt", () -> {
+                boolean isDone = false;
+                while (!isDone && Time.sleep(INTERRUPT_RETRY)) {
+                    isDone = tryInterrupt();
+                }
+            }).start();
+        }
+    }
+
+    private synchronized boolean tryInterrupt() {
+        if (sparesSockets && Stream.of(frames()).anyMatch(frame -> SOCKETS.contains(frame.getClassName()))) {
+            return false;
+        }
         if (thread != null) {
             thread.interrupt();
         }
+        return true;
     }
 
     /** Makes a cancellation of the running handler reach its database too. */
@@ -78,6 +99,12 @@ final class Cancellation {
         statements = canceller;
         if (cancelled) {
             canceller.start(() -> {});
+        }
+    }
+
+    synchronized void includeIfFirst(StatementCanceller canceller) {
+        if (thread != null && statements == null) {
+            include(canceller);
         }
     }
 

@@ -2,7 +2,6 @@ package io.github.ticketrail.client;
 
 import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 
@@ -15,13 +14,12 @@ final class ConnectionShare {
     /** How long the message of a long poll waits for its turn before it is given back. */
     private static final long TURN_WAIT = Time.SECOND;
 
-    /** It is fair, so workers take turns. */
-    private final Semaphore free;
+    private final SharedPool pool;
     private int reserved;
     private boolean isBusy;
 
-    ConnectionShare(Semaphore free) {
-        this.free = free;
+    ConnectionShare(SharedPool pool) {
+        this.pool = pool;
     }
 
     /** Waits for a free connection. Returns how many messages to ask for, up to {@code room}; 0 after an interrupt. */
@@ -51,7 +49,7 @@ final class ConnectionShare {
         for (Job job : jobs) {
             if (hasReserved() || reserveOne(TURN_WAIT)) {
                 reserved--;
-                job.task.connectionFreed.thenRun(free::release);
+                pool.lend(job);
                 served.add(job);
             } else {
                 giveBack.accept(job);
@@ -62,13 +60,13 @@ final class ConnectionShare {
     }
 
     void releaseUnused() {
-        free.release(reserved);
+        pool.free.release(reserved);
         reserved = 0;
     }
 
     private boolean reserveOne(long nanos) {
         try {
-            if (free.tryAcquire(nanos, TimeUnit.NANOSECONDS)) {
+            if (pool.free.tryAcquire(nanos, TimeUnit.NANOSECONDS)) {
                 reserved++;
                 return true;
             }

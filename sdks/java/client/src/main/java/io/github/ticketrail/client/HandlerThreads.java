@@ -36,6 +36,7 @@ final class HandlerThreads {
             wake(reused);
         } else {
             Executor fresh = virtual != null ? virtual : work -> threads.newThread(work).start();
+            jobs.forEach(job -> job.task.cancellation.sparesSockets = virtual != null);
             jobs.forEach(job -> fresh.execute(watched.apply(() -> handle.accept(job))));
         }
     }

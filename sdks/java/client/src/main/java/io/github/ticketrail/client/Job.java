@@ -21,6 +21,8 @@ final class Job {
     final Task task;
     /** Written by the handler's thread. */
     volatile boolean isRunning;
+    /** Of the handler's outermost transaction in a {@link SharedPool}. Written by the handler's thread. */
+    volatile @Nullable StatementCanceller transaction;
     private volatile @Nullable Verdict verdict;
     /** The verdict of a timeout, which stands whatever the handler returns. */
     private @Nullable Verdict timeout;

@@ -37,7 +37,7 @@ final class Returned {
             // An interrupt would end only the wait, and not the work that a limit counts.
             return finished(task, Job.isCounted(task.delivery) ? future.join() : future.get());
         } else if (value instanceof Future<?> future) {
-            return finished(task, await(future));
+            return finished(task, await(future, Job.isCounted(task.delivery)));
         } else if (value instanceof BaseStream<?, ?> stream) {
             try (stream) {
                 return finished(task, stream.iterator());
@@ -55,12 +55,25 @@ final class Returned {
         return value;
     }
 
-    private static @Nullable Object await(Future<?> future) throws InterruptedException, ExecutionException {
+    /** A cancelled future is done at once, though its work may go on. So one that a limit counts is not cancelled. */
+    private static @Nullable Object await(Future<?> future, boolean isCounted) throws InterruptedException, ExecutionException {
+        boolean wasInterrupted = false;
         try {
-            return future.get();
-        } catch (InterruptedException interrupted) {
-            future.cancel(true);
-            throw interrupted;
+            while (true) {
+                try {
+                    return future.get();
+                } catch (InterruptedException interrupted) {
+                    if (!isCounted) {
+                        future.cancel(true);
+                        throw interrupted;
+                    }
+                    wasInterrupted = true;
+                }
+            }
+        } finally {
+            if (wasInterrupted) {
+                Thread.currentThread().interrupt();
+            }
         }
     }
 

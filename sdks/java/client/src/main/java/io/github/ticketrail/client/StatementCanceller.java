@@ -36,11 +36,13 @@ final class StatementCanceller implements AutoCloseable {
             return false;
         }
         try {
-            if (task.cancellation.isHung()) {
-                discard();
-            } else {
+            try {
                 Class<?> driver = driver();
                 driver.getMethod("cancelQuery").invoke(connection.unwrap(driver));
+            } finally {
+                if (task.cancellation.isHung()) {
+                    discard();
+                }
             }
         } catch (ReflectiveOperationException | SQLException | RuntimeException error) {
             Log.LOG.log(Level.DEBUG, "the statement of " + task.id() + " is not cancelled", error);

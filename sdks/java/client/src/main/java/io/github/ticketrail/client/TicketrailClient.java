@@ -31,6 +31,8 @@ public final class TicketrailClient implements AutoCloseable {
     final Sharing sharing;
     final Wire wire;
     final Set<Worker> workers = ConcurrentHashMap.newKeySet();
+    /** Of workers that have ended. */
+    final Set<KeptLeases> keptLeases = ConcurrentHashMap.newKeySet();
     private final Routes routes;
 
     private TicketrailClient(Builder builder) {
@@ -119,12 +121,13 @@ public final class TicketrailClient implements AutoCloseable {
         calls.ping(Settings.positive("a timeout", timeout));
     }
 
-    /** Stops this client's workers gracefully, waits for them, and closes its connections. */
+    /** Stops this client's workers gracefully, waits for them, releases the leases that they still keep, and closes its connections. */
     @Override
     public void close() {
         List<Worker> running = List.copyOf(workers);
         running.forEach(Worker::stop);
         running.forEach(Worker::close);
+        KeptLeases.release(List.copyOf(keptLeases));
         sharing.close();
         routes.close();
     }

@@ -44,8 +44,10 @@ final class WorkLoop {
     private final Slots slots;
     private final Settler settler;
     private final Keeper keeper;
+    private final KeptLeases kept;
     private final ExecutorService background = Threads.pool(Threads.daemons("ticketrail-keeper-"));
     private final HandlerThreads handlers;
+    private final @Nullable SharedPool pool;
     private final @Nullable ConnectionShare connections;
     private final AtomicLong unavailableInARow = new AtomicLong();
     private final CompletableFuture<Long> stoppedAt = new CompletableFuture<>();
@@ -75,8 +77,10 @@ final class WorkLoop {
         Executor watching = task -> background.execute(watched(task));
         settler = new Settler(calls, slots, watching);
         keeper = new Keeper(calls, slots, settler, watching, options.lease, this::watchHandlers, this::fail);
+        kept = new KeptLeases(options, slots, settler);
         handlers = new HandlerThreads(options, this::handle, this::watched);
-        connections = options.connections == null ? null : new ConnectionShare(options.connections);
+        pool = options.pool;
+        connections = pool == null ? null : new ConnectionShare(pool);
     }
 
     /** Makes test servers wait for the first receive, which asks for all the queues. */
@@ -136,6 +140,9 @@ final class WorkLoop {
 
     private void watchHandlers() {
         handlers.tick();
+        if (pool != null) {
+            pool.reclaimIfHung();
+        }
         if (!isStopping() && slots.areAll(Cancellation::isHung)) {
             hasHung = true;
             fail(new IllegalStateException("expected handlers that end at their timeout, but all of them hang"));
@@ -154,7 +161,7 @@ final class WorkLoop {
         Exchange<ReceiveRequest, ReceiveResponse> receive = open;
         if (isStopping()) {
             return Worker.State.DRAINING;
-        } else if (slots.areAll(Cancellation::isOverdue)) {
+        } else if (slots.areAll(Cancellation::isOverdue) || kept.isAnyHung() || (pool != null && pool.isStalled())) {
             return Worker.State.STALLED;
         }
         return receive != null && receive.hasFailed() ? Worker.State.DISCONNECTED : Worker.State.WORKING;
@@ -246,7 +253,11 @@ final class WorkLoop {
     private void handle(Job job) {
         job.isRunning = true;
         try {
-            conclude(job);
+            if (pool == null) {
+                conclude(job);
+            } else {
+                SharedPool.runAs(job, () -> conclude(job));
+            }
         } finally {
             job.isRunning = false;
             job.task.connectionFreed.complete(null);
@@ -315,38 +326,22 @@ final class WorkLoop {
             slots.awaitReturned(GRACE);
             slots.unsettled().stream().filter(job -> !job.keepsLease()).forEach(job -> settler.conclude(job, Verdict.RELEASE));
         }
-        boolean keepsLeases = keepsLeases();
+        boolean keepsLeases = kept.exist();
         flush();
         if (upkeep != null) {
             upkeep.cancel(true);
         }
         handlers.close();
         if (keepsLeases) {
-            background.execute(this::outlastHandlers);
+            kept.outlastWorker(background, this::flush);
         } else {
             background.shutdownNow();
         }
     }
 
-    private boolean keepsLeases() {
-        return slots.unsettled().stream().anyMatch(Job::keepsLease);
-    }
-
     private void flush() {
         if (!slots.awaitSettled(FLUSH)) {
             Log.LOG.log(Level.WARNING, slots.unsettled().size() + " messages are not settled, and will be delivered again");
-        }
-    }
-
-    /** After the worker's end, its daemon threads serve the counted leases of handlers that still run. */
-    private void outlastHandlers() {
-        try {
-            while (keepsLeases() && !calls.isClosed()) {
-                Time.sleep(RETRY_DELAY);
-            }
-            flush();
-        } finally {
-            background.shutdownNow();
         }
     }
 

@@ -24,7 +24,10 @@ public final class Worker implements AutoCloseable {
         WORKING,
         /** Its receives fail, and it keeps trying. */
         DISCONNECTED,
-        /** All its handlers are past their timeout. If that lasts for five timeouts, and at least 5 s, the worker ends. */
+        /**
+         * All its handlers are past their timeout. If that lasts for five timeouts, and at least 5 s, the worker ends. It is also
+         * stalled, but goes on, while one handler whose lease a limit counts has been overdue for that long.
+         */
         STALLED,
         /** It receives no more, and waits for its handlers. */
         DRAINING,
@@ -118,7 +121,7 @@ public final class Worker implements AutoCloseable {
     /**
      * Begins a graceful stop, and returns at once. The worker receives no more, and gives running handlers the drain time. It
      * then tells them to stop, and releases their messages. No failure is counted. A lease that a limit counts is kept until its
-     * handler returns, or the client is closed.
+     * handler returns, the client is closed, or the JVM exits.
      */
     public void stop() {
         loop.stop();
@@ -144,7 +147,7 @@ public final class Worker implements AutoCloseable {
         }
     }
 
-    /** Stops the worker, and waits until it has ended: for the drain time and 8 s at most. It does not throw its failure. */
+    /** Stops the worker, and waits until it has ended: for the drain time and 10 s at most. It does not throw its failure. */
     @Override
     public void close() {
         stop();

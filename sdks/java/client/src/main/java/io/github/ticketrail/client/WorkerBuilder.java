@@ -5,7 +5,6 @@ import io.github.ticketrail.client.internal.Rehearsal;
 import java.time.Duration;
 import java.util.LinkedHashSet;
 import java.util.Set;
-import java.util.concurrent.Semaphore;
 import java.util.concurrent.ThreadFactory;
 import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
@@ -29,8 +28,10 @@ public abstract sealed class WorkerBuilder<B extends WorkerBuilder<B>> permits W
     Duration drain = Duration.ofSeconds(20);
     @Nullable String name;
     @Nullable ThreadFactory threads;
-    /** The free database connections, if it shares them with other workers. */
-    @Nullable Semaphore connections;
+    /** The database connections, if it shares them with other workers. */
+    @Nullable SharedPool pool;
+    /** Whether a framework closes the client at the end of its own shutdown. */
+    boolean hostClosesClient;
     boolean reuseThreads;
     boolean stopOnShutdown;
 

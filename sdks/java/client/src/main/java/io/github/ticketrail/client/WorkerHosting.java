@@ -1,7 +1,9 @@
 package io.github.ticketrail.client;
 
 import io.github.ticketrail.client.internal.Hosting;
-import java.util.concurrent.Semaphore;
+import java.sql.Connection;
+import java.util.List;
+import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
 /** Opens builders and workers to the Spring Boot starter. */
@@ -17,8 +19,19 @@ final class WorkerHosting extends Hosting {
     }
 
     @Override
-    public void shareConnections(WorkerBuilder<?> builder, Semaphore free) {
-        builder.connections = free;
+    public void shareConnections(List<WorkerBuilder<?>> builders, int connections) {
+        SharedPool pool = new SharedPool(connections);
+        builders.forEach(builder -> builder.pool = pool);
+    }
+
+    @Override
+    public @Nullable Runnable transactionBegan(Supplier<Connection> connection) {
+        return SharedPool.transactionBegan(connection);
+    }
+
+    @Override
+    public void promiseToCloseClient(WorkerBuilder<?> builder) {
+        builder.hostClosesClient = true;
     }
 
     @Override

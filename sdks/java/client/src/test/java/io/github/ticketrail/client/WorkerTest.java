@@ -18,6 +18,9 @@ import io.github.ticketrail.v1.SettleResponse;
 import io.github.ticketrail.v1.SettleResult;
 import io.github.ticketrail.v1.Settlement;
 import io.grpc.Status;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -28,6 +31,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.FutureTask;
 import java.util.logging.Logger;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
@@ -138,6 +142,43 @@ class WorkerTest {
         Poll.until("an extension", () -> extended.contains("counted"));
         end.complete("late");
         assertTrue(settlement("counted").hasAck());
+    }
+
+    @Test
+    void closingTheClientReleasesACountedLease() {
+        ready.add(delivery("counted", LONG).setLeaseCounted(true).build());
+        Worker worker = worker((body, task) -> end.join()).drain(Duration.ZERO).start();
+        Poll.until("the handler", () -> end.getNumberOfDependents() == 1);
+        worker.close();
+        node.client.close();
+        assertTrue(settlement("counted").hasRelease());
+    }
+
+    @Test
+    void aPlainFutureKeepsItsCountedLeaseAndStallsTheWorker() {
+        ready.add(delivery("counted", LONG).setLeaseCounted(true).build());
+        FutureTask<String> future = new FutureTask<>(() -> "late");
+        Worker worker = worker((body, task) -> future).timeout(Duration.ofSeconds(1)).start();
+        Poll.until("the stall", () -> worker.state() == Worker.State.STALLED);
+        assertTrue(settled.isEmpty());
+        future.run();
+        assertEquals("TIMEOUT", settlement("counted").getRetry().getCode());
+        assertTrue(worker.isRunning() && worker.state() != Worker.State.STALLED);
+    }
+
+    /** Only a virtual thread, from Java 21 on, could lose its socket. */
+    @Test
+    void theInterruptLeavesASocketOpen() throws Exception {
+        ready.add(delivery("counted", LONG).setLeaseCounted(true).build());
+        try (ServerSocket server = new ServerSocket(0, 1, InetAddress.getLoopbackAddress());
+                Socket socket = new Socket(server.getInetAddress(), server.getLocalPort());
+                Socket peer = server.accept()) {
+            worker((body, task) -> socket.getInputStream().read() + end.get()).timeout(Duration.ofSeconds(2)).start();
+            Poll.until("the warning", () -> logged("keeps its lease") == 1);
+            peer.getOutputStream().write(1);
+            assertEquals("TIMEOUT", settlement("counted").getRetry().getCode());
+            assertFalse(socket.isClosed());
+        }
     }
 
     @Test

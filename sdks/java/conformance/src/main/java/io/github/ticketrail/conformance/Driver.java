@@ -19,6 +19,7 @@ import io.github.ticketrail.client.TicketrailClient;
 import io.github.ticketrail.client.Topic;
 import io.github.ticketrail.client.Worker;
 import io.github.ticketrail.client.WorkerBuilder;
+import io.github.ticketrail.client.internal.Hosting;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
@@ -30,6 +31,7 @@ import java.util.List;
 import java.util.Locale;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.SubmissionPublisher;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.Supplier;
 import java.util.stream.Stream;
 
@@ -215,10 +217,24 @@ public final class Driver {
         Json.with(command, "concurrency", value -> worker.concurrency(value.asInt()));
         Json.with(command, "lease_ms", value -> worker.lease(Json.millis(value)));
         Json.with(command, "drain_ms", value -> worker.drain(Json.millis(value)));
+        Hosting.get().promiseToCloseClient(worker);
         Worker running = worker.stopOnShutdown().start();
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> closeAfter(running)));
         this.running = running;
         running.ended().whenComplete((nothing, wrapped) -> running.failure()
                 .ifPresent(error -> Json.print(Json.object().put("event", "failed").set("error", Json.error(error)))));
+    }
+
+    /** Like an application that is slow to shut down, it outlives its worker, so the suite can see the leases that are kept. */
+    private void closeAfter(Worker worker) {
+        worker.ended().exceptionally(error -> null).join();
+        if (Hosting.get().hasRunningHandlers(worker)) {
+            long until = System.nanoTime() + Duration.ofSeconds(20).toNanos();
+            while (Hosting.get().hasRunningHandlers(worker) && until - System.nanoTime() > 0) {
+                LockSupport.parkNanos(Duration.ofMillis(10).toNanos());
+            }
+            client.close();
+        }
     }
 
     private void sendFromChild(JsonNode command) throws IOException, InterruptedException {

@@ -10,7 +10,6 @@ import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.Semaphore;
 import javax.sql.DataSource;
 import org.apache.commons.logging.LogFactory;
 import org.jspecify.annotations.Nullable;
@@ -21,6 +20,7 @@ import org.springframework.boot.jdbc.metadata.DataSourcePoolMetadata;
 import org.springframework.boot.jdbc.metadata.DataSourcePoolMetadataProvider;
 import org.springframework.jdbc.datasource.LazyConnectionDataSourceProxy;
 import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.TransactionManager;
 import org.springframework.transaction.annotation.AnnotationTransactionAttributeSource;
 import org.springframework.transaction.interceptor.TransactionAttribute;
 import org.springframework.util.StringUtils;
@@ -84,8 +84,10 @@ final class PoolLimits {
         if (wanted > allowed) {
             LogFactory.getLog(PoolLimits.class).info("The workers in transactions run " + allowed + " calls at a time together: their "
                     + "concurrency adds up to " + wanted + ", but the pool has " + size + " connections");
-            Semaphore free = new Semaphore(allowed, true);
-            workers.forEach(worker -> Hosting.get().shareConnections(worker, free));
+            Hosting.get().shareConnections(workers, allowed);
+            if (workers.stream().anyMatch(worker -> Hosting.get().transactions(worker) == null)) {
+                beans.getBeanProvider(TransactionManager.class).ifUnique(manager -> ConnectionReporter.attach(manager, pool));
+            }
         }
     }
 }

@@ -51,6 +51,7 @@ final class WorkerLifecycle implements SmartInitializingSingleton, SmartLifecycl
     @Override
     public synchronized void afterSingletonsInstantiated() {
         builders = finder.find();
+        builders.values().forEach(builder -> Hosting.get().promiseToCloseClient(builder));
         // Only a context of a SpringApplication has runners, and is told when it is ready.
         boolean hasRunners = context.containsLocalBean("springApplicationArguments");
         if (hasRunners && settings.autoStartup() && !settings.startupWait().isZero() && !builders.isEmpty()) {

@@ -6,6 +6,7 @@ import static io.github.ticketrail.spring.Servers.eventually;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import io.github.ticketrail.client.TicketrailClient;
+import io.github.ticketrail.client.Worker;
 import java.sql.Connection;
 import java.sql.Statement;
 import java.util.Collections;
@@ -143,6 +144,27 @@ class LifecycleTest {
             eventually().until(end::isDone);
             eventually().until(() -> Servers.sql(url)
                     .queryForList("SELECT 1 FROM pg_stat_activity WHERE datname = 'locked' AND wait_event = 'PgSleep'").isEmpty());
+        });
+    }
+
+    class Clogging {
+        @Transactional
+        @TicketrailListener(value = "life.clogging", timeout = "1s")
+        void hang() {
+            if (begun.incrementAndGet() == 1) {
+                end.join();
+            }
+        }
+    }
+
+    @Test
+    void aPoolWhoseHandlersAllHangStallsItsWorkersAndIsFreed() throws Exception {
+        withPool(Servers.database("clogging"), 1).withBean("shop", Clogging.class, Clogging::new).run(context -> {
+            Worker worker = context.getBean(WorkerLifecycle.class).workers().get("shop.hang");
+            RAIL.client().queue("life.clogging").send("job");
+            eventually().until(() -> worker.state() == Worker.State.STALLED);
+            eventually().until(() -> begun.get() >= 2 && worker.state() == Worker.State.WORKING);
+            end.complete(null);
         });
     }
 

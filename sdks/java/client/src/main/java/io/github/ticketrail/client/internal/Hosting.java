@@ -3,8 +3,10 @@ package io.github.ticketrail.client.internal;
 import io.github.ticketrail.client.Transactions;
 import io.github.ticketrail.client.Worker;
 import io.github.ticketrail.client.WorkerBuilder;
+import java.sql.Connection;
+import java.util.List;
 import java.util.Objects;
-import java.util.concurrent.Semaphore;
+import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
 /** What a framework that runs workers needs of them, and the public API does not offer. */
@@ -33,8 +35,17 @@ public abstract class Hosting {
     /** Returns the inbox's transactions, if all handlers run in them. */
     public abstract @Nullable Transactions transactions(WorkerBuilder<?> builder);
 
-    /** Makes each handler need a permit of this fair semaphore. */
-    public abstract void shareConnections(WorkerBuilder<?> builder, Semaphore free);
+    /** Makes each handler of these workers need one of so many connections. */
+    public abstract void shareConnections(List<WorkerBuilder<?>> builders, int connections);
+
+    /**
+     * Notes the connection of this thread's new transaction. Returns what to run before that ends; null unless it is the outermost one
+     * of a handler that shares connections.
+     */
+    public abstract @Nullable Runnable transactionBegan(Supplier<Connection> connection);
+
+    /** Keeps counted leases during the JVM's shutdown, until the framework closes the client. */
+    public abstract void promiseToCloseClient(WorkerBuilder<?> builder);
 
     /** Returns whether the worker has ended because all its handlers hung. */
     public abstract boolean hasHung(Worker worker);
