@@ -203,6 +203,8 @@ pub const SAGA_LISTS: usize = 4;
 pub const SAGA_ITEMS: usize = 1_000;
 /// Items of a list that are open at one time, so that a cancel fits into half an entry.
 pub const SAGA_OPEN_ITEMS: usize = 32;
+/// Keys of an item that decide when it gets a place. Each free place compares those of all items.
+pub const SAGA_ITEM_KEYS: usize = 4;
 /// Failed attempts after which a step or an undo counts as failing. With the default backoff, that takes about half a minute.
 pub const SAGA_FAILING_ATTEMPTS: u64 = 5;
 /// Open steps that a list shows of each saga.
@@ -254,11 +256,9 @@ pub const KEY_RULES: u64 = 10_000;
 pub const KEY_RULE_BATCH: usize = 500;
 /// Keys that one entry looks at after a change of their queue's settings, for the same reason.
 pub const KEYS_REVIEWED: usize = 250;
-/// How long the verdict `unavailable` holds a key if it names no delay. Each failed probe doubles that.
-pub const KEY_HOLD_MS: u64 = 1_000;
-/// The longest such hold, and so the longest time for which a key that is back waits.
-pub const KEY_HOLD_CAP_MS: u64 = 8_000;
-/// For how long after a hold a key has one lease at a time, unless a verdict comes first. One long job must not stop its key.
+/// The least time between a key's failed probe and its next one. It does not grow, because the trouble may be that of a few messages.
+pub const KEY_HOLD_MS: u64 = 200;
+/// For how long after a hold a key has one probe at a time, unless a verdict comes first. One long job must not stop its key.
 pub const KEY_PROBING_MS: u64 = 60_000;
 /// A key whose credit is full within this time loses much of its rate if its timer fires late.
 pub(crate) const KEY_PUNCTUAL_MS: u64 = 500;

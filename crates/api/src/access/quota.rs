@@ -216,6 +216,8 @@ pub(super) struct Taken {
 #[derive(Debug, Default)]
 struct Counters {
     requests: Rate,
+    /// The same with a shared call as one request. Urgent requests go by this, since one such call can take many seconds of the other.
+    merged: Rate,
     /// Sessions that are opened and closed. A program that sends one message does both: they must not take the place of the message.
     sessions: Rate,
     bytes: Rate,
@@ -325,7 +327,11 @@ impl Account {
         let Identity { account: name, quotas, .. } = &*self.identity;
         let mut counters = self.taken.counters.lock();
         let requests = quotas.get(Quota::Requests);
-        let of_kind = if is_session { counters.sessions } else { counters.requests };
+        let of_kind = match (is_session, is_urgent) {
+            (true, _) => counters.sessions,
+            (false, true) => counters.merged,
+            (false, false) => counters.requests,
+        };
         if let Some((limit, wait)) = requests.zip(of_kind.wait(burst, now)) {
             let what = format!("at most {limit} requests per second from {name:?}, but this is one more");
             let over = quotas.refusal(name, (Quota::Requests, limit), &what, "wait", Some(wait));
@@ -342,6 +348,9 @@ impl Account {
         if let Some(limit) = requests {
             let of_kind = if is_session { &mut counters.sessions } else { &mut counters.requests };
             of_kind.take(Rate::time_for(count, limit), now);
+            if !is_session {
+                counters.merged.take(Rate::time_for(1, limit), now);
+            }
         }
         if let Some(limit) = of_bytes {
             counters.bytes.take(Rate::time_for(bytes, limit), now);

@@ -308,6 +308,14 @@ fn each_item_of_a_shared_call_counts_as_a_request() {
 }
 
 #[test]
+fn a_large_shared_call_delays_no_ack() {
+    let shop = Authenticated { is_shared: true, ..client_with(serde_json::json!({"requests_per_second": 10})) };
+    let (send, now) = (Command::Commit(commit(&["orders"; 100])), Instant::now());
+    let ack = Command::Commit(Commit { settle: vec![Settle::default()], ..Default::default() });
+    assert_eq!([&send, &send, &ack].map(|command| shop.take_change(command, now).is_ok()), [true, false, true]);
+}
+
+#[test]
 fn what_ends_work_goes_before_what_begins_it() {
     let shop = client_with(serde_json::json!({"requests_per_second": 10}));
     let now = Instant::now();

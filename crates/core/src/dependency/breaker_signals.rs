@@ -13,6 +13,8 @@ use crate::state::Txn;
 pub(crate) enum LeaseEnd<'a> {
     /// The worker has settled it.
     Settled(&'a Verdict),
+    /// The same, but the verdict only says again that its key is unavailable. One key must not open a breaker for all.
+    KeyStillUnavailable(&'a Verdict),
     /// It has expired.
     Expired,
 }
@@ -33,19 +35,26 @@ pub(crate) fn lease_ended(txn: &mut Txn<'_>, leased: &LeasedMessage, end: LeaseE
     let at = Moment { now_ms: txn.header.cluster_ms, index: txn.at.index };
     let expired = Failure { code: "lease_expired".into(), text: String::new() };
     for name in config.dependencies() {
-        let said = match end {
-            LeaseEnd::Expired => Said::Unavailable(&expired),
-            LeaseEnd::Settled(Verdict::Ack(_)) => Said::Works,
-            LeaseEnd::Settled(Verdict::Unavailable(Unavailable { dependency, failure, delay_ms: _ })) => {
+        let verdict = match end {
+            LeaseEnd::Expired => None,
+            LeaseEnd::KeyStillUnavailable(_) if txn.dependency(&name)?.is_some_and(|it| it.breaker.open.is_none()) => {
+                continue;
+            }
+            LeaseEnd::Settled(verdict) | LeaseEnd::KeyStillUnavailable(verdict) => Some(verdict),
+        };
+        let said = match verdict {
+            None => Said::Unavailable(&expired),
+            Some(Verdict::Ack(_)) => Said::Works,
+            Some(Verdict::Unavailable(Unavailable { dependency, failure, delay_ms: _ })) => {
                 if dependency.is_empty() || *dependency == name.name {
                     Said::Unavailable(failure)
                 } else {
                     Said::Nothing
                 }
             }
-            LeaseEnd::Settled(Verdict::Retry(_) | Verdict::Reject(_) | Verdict::NoEffect(_)) => Said::Answers,
-            LeaseEnd::Settled(Verdict::Release(_)) => Said::Nothing,
-            LeaseEnd::Settled(Verdict::Extend(_)) => return Ok(breakers),
+            Some(Verdict::Retry(_) | Verdict::Reject(_) | Verdict::NoEffect(_)) => Said::Answers,
+            Some(Verdict::Release(_)) => Said::Nothing,
+            Some(Verdict::Extend(_)) => return Ok(breakers),
         };
         let dependency = txn.dependency_mut(&name)?;
         let (id, settings) = (dependency.id, dependency.settings);

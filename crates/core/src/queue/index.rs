@@ -214,7 +214,7 @@ pub(crate) fn delete_lease(
     after: AfterLease,
 ) -> Result<(), Fault> {
     remove_lease(txn, place, lease.deadline_ms);
-    lease.key.as_ref().map_or(Ok(()), |name| key::end_lease(txn, place.queue, name, after))
+    lease.key.as_ref().map_or(Ok(()), |name| key::end_lease(txn, place, name, after))
 }
 
 /// Stores a lease that goes on with another deadline. It keeps its slot.

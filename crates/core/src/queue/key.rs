@@ -88,9 +88,9 @@ pub(crate) enum AfterLease {
 }
 
 /// A lease has ended.
-pub(crate) fn end_lease(txn: &mut Txn<'_>, queue: QueueId, name: &str, after: AfterLease) -> Result<(), Fault> {
-    change(txn, queue, name, |_, key| {
-        key.count_lease_ended()?;
+pub(crate) fn end_lease(txn: &mut Txn<'_>, place: Place, name: &str, after: AfterLease) -> Result<(), Fault> {
+    change(txn, place.queue, name, |_, key| {
+        key.count_lease_ended(place.sequence)?;
         match after {
             AfterLease::Stays => Ok(()),
             AfterLease::Leaves => key.count_ended(),

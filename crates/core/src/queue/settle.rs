@@ -183,8 +183,9 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Settle) -> Result<SettleOutcome, Err
     if let Some(report) = &part.report {
         report::keep(txn, &mut leased, report)?;
     }
-    let breakers = breaker_signals::lease_ended(txn, &leased, LeaseEnd::Settled(verdict))?;
-    key::hold::settled(txn, &leased, verdict)?;
+    let is_known = key::hold::settled(txn, &leased, verdict)?;
+    let end = if is_known { LeaseEnd::KeyStillUnavailable(verdict) } else { LeaseEnd::Settled(verdict) };
+    let breakers = breaker_signals::lease_ended(txn, &leased, end)?;
     Ok(match verdict {
         Verdict::Ack(output) => ack(txn, &leased, output)?,
         Verdict::Extend(_) if leased.lease.withdrawn => {

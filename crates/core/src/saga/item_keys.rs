@@ -13,7 +13,7 @@ use crate::saga::instance::Instance;
 use crate::saga::parts::Part;
 use crate::state::Txn;
 
-/// A number for the key of each item: 2 bytes, big-endian.
+/// A number for each key of each item: 2 bytes, big-endian. They are stored after a byte that says how many keys an item has.
 pub(super) struct ItemKeys(Bytes);
 
 impl ItemKeys {
@@ -21,43 +21,48 @@ impl ItemKeys {
         Part::ItemKeys(step).read(txn, saga).map(Self)
     }
 
-    fn of(&self, index: u32) -> Option<&[u8]> {
-        self.0.chunks_exact(2).nth(usize::try_from(index).ok()?)
+    fn of(&self, index: u32) -> impl Iterator<Item = &[u8]> {
+        let of_item = self.0.split_first().and_then(|(keys, numbers)| {
+            numbers.chunks_exact(usize::from(*keys).max(1).saturating_mul(2)).nth(usize::try_from(index).ok()?)
+        });
+        of_item.unwrap_or_default().chunks_exact(2)
     }
 
-    /// The first of the `waiting` items whose key has the fewest `open` ones.
+    /// The first of the `waiting` items whose keys have the fewest `open` ones.
     pub(super) fn next(&self, open: &[u32], waiting: impl Iterator<Item = u32>) -> Option<u32> {
         let mut places = BTreeMap::<_, usize>::new();
-        for index in open {
-            let count = places.entry(self.of(*index)).or_default();
+        for key in open.iter().flat_map(|index| self.of(*index)) {
+            let count = places.entry(key).or_default();
             *count = count.saturating_add(1);
         }
-        waiting.min_by_key(|index| places.get(&self.of(*index)))
+        waiting.min_by_key(|index| self.of(*index).filter_map(|key| places.get(key)).sum::<usize>())
     }
 }
 
 impl Instance {
     /// Stores the keys of a list that has several keys, and more items than places. Returns whether it is such a list.
     ///
-    /// The key of an item is that of its first step whose `key` reads the item. Items in which that fails count as one key.
+    /// An item has the keys of its first steps whose `key` reads the item. Items in which that fails count as one key.
     pub(super) fn put_item_keys(&mut self, txn: &mut Txn<'_>, each: u32, count: u32) -> Result<bool, Fault> {
         let all_fit = usize::try_from(count).is_ok_and(|count| count <= limits::SAGA_OPEN_ITEMS);
         if all_fit || !txn.header.has(Feature::SagaKeys) {
             return Ok(false);
         }
         let reads_item = |step: &u32| self.expressions.path(*step).is_some_and(|path| *path.root() == Root::Item);
-        let Some(step) = self.graph.chain(each).and_then(|chain| chain.all.iter().find(reads_item)) else {
-            return Ok(false);
-        };
-        let (mut numbers, mut stored) = (BTreeMap::new(), Vec::new());
+        let inner = self.graph.chain(each).into_iter().flat_map(|chain| chain.all.iter());
+        let steps: Vec<u32> = inner.filter(reads_item).take(limits::SAGA_ITEM_KEYS).collect();
+        let (mut numbers, mut stored) = (BTreeMap::new(), vec![u8::try_from(steps.len()).unwrap_or(u8::MAX)]);
         for index in 0..count {
-            let key = self.own_key(txn, At::inner(step, Item { each, index }))?.unwrap_or_default();
-            let next = u16::try_from(numbers.len()).unwrap_or(u16::MAX);
-            stored.extend(numbers.entry(key).or_insert(next).to_be_bytes());
+            for step in &steps {
+                let key = self.own_key(txn, At::inner(*step, Item { each, index }))?.unwrap_or_default();
+                let next = u16::try_from(numbers.len()).unwrap_or(u16::MAX);
+                stored.extend(numbers.entry((step, key)).or_insert(next).to_be_bytes());
+            }
         }
-        if numbers.len() > 1 {
+        let items_differ = numbers.len() > steps.len();
+        if items_differ {
             self.add_part(txn, Part::ItemKeys(each), stored);
         }
-        Ok(numbers.len() > 1)
+        Ok(items_differ)
     }
 }

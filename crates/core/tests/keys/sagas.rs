@@ -195,6 +195,19 @@ fn the_items_of_a_held_key_leave_places_to_the_others_in_both_directions() {
 }
 
 #[test]
+fn the_key_of_a_later_step_shares_the_places_too() {
+    let label = SagaStep { parent: "lines".into(), ..sends("label", "item[1]") };
+    for stores in [1, 45] {
+        let mut shop = shop([each("input", sends("pick", "item[0]")), vec![label.clone()]].concat());
+        shop.does(rule("label", "0", paused(true)));
+        let lines: Vec<_> = (0..45).map(|line| [line % stores, line / 40]).collect();
+        assert_eq!(start(&mut shop, "o-1", &format!("{lines:?}")), Ok(()));
+        shop.works("pick");
+        assert_eq!(shop.works("label").len(), 5);
+    }
+}
+
+#[test]
 fn only_the_items_that_were_done_out_of_order_are_undone() {
     let mut shop = shop(each("input", sends("label", "item")));
     shop.does(rule("label", "held", paused(true)));

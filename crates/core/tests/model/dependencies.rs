@@ -276,6 +276,7 @@ impl Model {
 
     /// The dependencies of a queue hear how a lease has ended. `None`: it has expired.
     pub(super) fn lease_ended(&mut self, index: usize, sequence: u64, verdict: Option<&Verdict>) -> Heard {
+        let is_about_its_key = verdict.is_some_and(|verdict| self.tell_key(index, sequence, verdict));
         let (now, at) = (self.clock.cluster, self.index);
         let queue = &self.queues[index];
         let granted = queue.message(sequence).and_then(Message::lease).map_or(0, |lease| lease.granted_index);
@@ -299,6 +300,7 @@ impl Model {
             let settings = dependency.settings;
             match &mut dependency.open {
                 _ if !counts => {}
+                None if is_about_its_key => {}
                 None => {
                     if !says_nothing {
                         dependency.outcomes.push((now, signal.is_some()));

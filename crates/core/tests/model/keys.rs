@@ -50,8 +50,8 @@ pub(crate) struct Key {
     pub(crate) paused_until: Option<u64>,
     pub(crate) held_until: Option<u64>,
     pub(crate) probing_until: Option<u64>,
-    /// How long the next failed probe holds it, unless its worker names a delay.
-    backoff: u64,
+    /// The sequence of the message that is leased as its probe.
+    probe: Option<u64>,
 }
 
 /// What a receive finds next in a queue.
@@ -127,8 +127,9 @@ impl Queue {
         let slots = if limits.max_leased == 0 { u64::MAX } else { limits.max_leased.saturating_sub(leased) };
         let credit = self.keys.known.get(name).and_then(|key| key.credit);
         let paid = self.key_rate(name).map_or(u64::MAX, |rate| saved(rate, credit, lease_now) / MESSAGE);
-        let is_unavailable = self.keys.known.get(name).is_some_and(|key| key.probing_until.is_some());
-        let slots = if is_unavailable { u64::from(leased == 0 && self.held_until(name).is_none()) } else { slots };
+        let probed = self.keys.known.get(name).filter(|key| key.probing_until.is_some());
+        let is_unavailable = probed.is_some_and(|key| key.held_until.is_some() || key.probe.is_some());
+        let slots = if probed.is_some() { slots.min((!is_unavailable).into()) } else { slots };
         match (limits.paused, slots, paid) {
             (true, _, _) => Err(KeyHoldReason::Paused),
             (false, 0, _) if is_unavailable => Err(KeyHoldReason::Unavailable),
@@ -153,10 +154,12 @@ impl Queue {
     /// The four steps of a review.
     pub(super) fn review(&mut self, name: &str, clock: &Clock) {
         self.accrue(name, clock.lease, 0);
+        let leased: Vec<u64> = self.of_key(name).filter(|m| m.lease().is_some()).map(|m| m.sequence).collect();
         let key = self.keys.known.entry(name.into()).or_default();
         for end in [&mut key.paused_until, &mut key.held_until, &mut key.probing_until] {
             end.take_if(|end| *end <= clock.cluster);
         }
+        key.probe = key.probe.filter(|probe| key.probing_until.is_some() && leased.contains(probe));
         let ready: Vec<u8> = self.of_key(name).filter(|m| m.is_ready()).map(|message| message.priority).collect();
         let (room, rate) = (self.room(name, clock.lease), self.key_rate(name));
         let is_empty = self.of_key(name).next().is_none();
@@ -243,7 +246,9 @@ impl Queue {
             return;
         };
         self.accrue(&name, clock.lease, 1);
-        self.keys.known.entry(name.clone()).or_default().contested[at] += u64::from(contested);
+        let key = self.keys.known.entry(name.clone()).or_default();
+        key.probe = Some(sequence);
+        key.contested[at] += u64::from(contested);
         let weight = self.key_limits(&name).weight;
         let line = &mut self.keys.lines[at];
         line[0].1 += 1;
@@ -276,27 +281,25 @@ impl Queue {
 
 impl Model {
     /// "A key that is unavailable": what the verdict on a leased message does to its key.
-    pub(super) fn tell_key(&mut self, index: usize, sequence: u64, verdict: &Verdict) {
+    /// Returns whether a closed breaker does not hear it.
+    pub(super) fn tell_key(&mut self, index: usize, sequence: u64, verdict: &Verdict) -> bool {
         let (now, queue) = (self.clock.cluster, &mut self.queues[index]);
-        let Some(message) = queue.message(sequence).filter(|_| self.holds_keys) else { return };
-        let Some(name) = message.key.clone().filter(|name| !name.is_empty()) else { return };
-        let was_held = message.holds > 0;
+        let name = queue.message(sequence).and_then(|message| message.key.clone());
+        let Some(name) = name.filter(|name| self.holds_keys && !name.is_empty()) else { return false };
         let key = queue.keys.known.entry(name.clone()).or_default();
-        let is_held = key.held_until > Some(now);
-        let is_probe = !is_held && key.probing_until > Some(now);
+        let is_known = key.probing_until > Some(now);
         key.held_until = match verdict {
-            Verdict::Unavailable(it) if is_held => key.held_until.max(Some(now + it.delay_ms)),
-            Verdict::Unavailable(it) if is_probe || it.delay_ms > 0 || !was_held => {
-                let backoff = if is_probe { key.backoff } else { 1_000 };
-                key.backoff = (backoff * 2).min(8_000);
-                Some(now + if it.delay_ms > 0 { it.delay_ms } else { backoff })
+            Verdict::Unavailable(it) => {
+                key.probe = key.probe.filter(|_| is_known);
+                key.held_until.max(Some(now + it.delay_ms.max(if key.probe == Some(sequence) { 200 } else { 0 })))
             }
-            Verdict::Unavailable(_) | Verdict::Release(_) | Verdict::Extend(_) => return,
-            _ if !is_probe => return,
+            Verdict::Release(_) | Verdict::Extend(_) => return false,
+            _ if !is_known || key.held_until > Some(now) => return false,
             Verdict::Ack(_) | Verdict::Retry(_) | Verdict::Reject(_) | Verdict::NoEffect(_) => None,
         };
         key.probing_until = key.held_until.map(|until| until + 60_000);
         queue.review(&name, &self.clock);
+        is_known && matches!(verdict, Verdict::Unavailable(it) if it.dependency.is_empty())
     }
 
     /// Whether a message is a dead letter that would get this key in the queue that it came from.

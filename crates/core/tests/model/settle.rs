@@ -86,7 +86,6 @@ impl Model {
         } else {
             self.lease_ended(index, sequence, Some(verdict))
         };
-        self.tell_key(index, sequence, verdict);
         let queue = &mut self.queues[index];
         Ok(Ok(match verdict {
             Verdict::Ack(ack) => {

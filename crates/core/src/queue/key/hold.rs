@@ -7,7 +7,7 @@ use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::queue::key::record::KeyState;
 use crate::queue::lease::{LeaseRecord, LeasedMessage};
-use crate::queue::settle::{self, Verdict};
+use crate::queue::settle::Verdict;
 use crate::state::Txn;
 use crate::state::header::Header;
 
@@ -20,16 +20,15 @@ pub(crate) struct KeyHoldRecord {
     /// Whether that time had come at the key's last review.
     #[prost(bool, tag = "2")]
     pub is_probing: bool,
-    /// The probes that have failed in a row.
-    #[prost(uint32, tag = "3")]
-    pub failed_probes: u32,
+    /// The sequence of the message that is leased as the probe.
+    #[prost(uint64, optional, tag = "3")]
+    pub probe: Option<u64>,
 }
 
 impl KeyHoldRecord {
-    fn new(now_ms: u64, delay_ms: u64, failed_probes: u32) -> Self {
-        let backoff_ms = limits::KEY_HOLD_MS.saturating_mul(2u64.saturating_pow(failed_probes));
-        let hold_ms = if delay_ms > 0 { delay_ms } else { backoff_ms.min(limits::KEY_HOLD_CAP_MS) };
-        Self { until_ms: now_ms.saturating_add(hold_ms), is_probing: false, failed_probes }
+    /// How many more leases it allows.
+    pub(super) fn slots(self) -> u64 {
+        (self.is_probing && self.probe.is_none()).into()
     }
 
     /// When the hold or the probing ends.
@@ -48,28 +47,27 @@ pub(crate) fn key_of<'a>(header: &Header, lease: &'a LeaseRecord) -> Option<&'a 
     lease.key.as_deref().filter(|name| !name.is_empty() && header.has(Feature::KeyHolds))
 }
 
-/// Tells a key the verdict on one of its messages, before the lease ends.
-pub(crate) fn settled(txn: &mut Txn<'_>, leased: &LeasedMessage, verdict: &Verdict) -> Result<(), Fault> {
-    let Some(name) = key_of(&txn.header, &leased.lease) else { return Ok(()) };
-    let delay_ms = match verdict {
-        Verdict::Unavailable(unavailable) => Some(unavailable.delay_ms),
+/// Tells a key the verdict on one of its messages, before the lease ends. Returns whether it only says again that the key is unavailable.
+pub(crate) fn settled(txn: &mut Txn<'_>, leased: &LeasedMessage, verdict: &Verdict) -> Result<bool, Fault> {
+    let Some(name) = key_of(&txn.header, &leased.lease) else { return Ok(false) };
+    let unavailable = match verdict {
+        Verdict::Unavailable(unavailable) => Some(unavailable),
         Verdict::Ack(_) | Verdict::Retry(_) | Verdict::Reject(_) | Verdict::NoEffect(_) => None,
-        Verdict::Release(_) | Verdict::Extend(_) => return Ok(()),
+        Verdict::Release(_) | Verdict::Extend(_) => return Ok(false),
     };
     let (now_ms, mut key) = (txn.header.cluster_ms, KeyState::load(txn, leased.place.queue, name)?);
-    key.record.hold = match (key.record.hold.and_then(|hold| hold.at(now_ms)), delay_ms) {
+    let before = key.record.hold.and_then(|hold| hold.at(now_ms));
+    key.record.hold = match (before, unavailable) {
         (Some(hold), None) if hold.is_probing || is_planted(Bug::KeyHoldLifted) => None,
         // During a hold, this is the answer to a call that began before it.
-        (_, None) => return Ok(()),
-        (Some(hold), Some(delay_ms)) if hold.is_probing => {
-            Some(KeyHoldRecord::new(now_ms, delay_ms, hold.failed_probes.saturating_add(1)))
+        (_, None) => return Ok(false),
+        (_, Some(unavailable)) => {
+            let hold = before.unwrap_or_default();
+            let least_ms = if hold.probe == Some(leased.place.sequence) { limits::KEY_HOLD_MS } else { 0 };
+            let until_ms = hold.until_ms.max(now_ms.saturating_add(unavailable.delay_ms.max(least_ms)));
+            Some(KeyHoldRecord { until_ms, ..hold })
         }
-        (Some(hold), Some(delay_ms)) => {
-            Some(KeyHoldRecord { until_ms: hold.until_ms.max(now_ms.saturating_add(delay_ms)), ..hold })
-        }
-        // The key has recovered since this message was last held, so the trouble is the message's own.
-        (None, Some(0)) if settle::state(txn, leased)?.holds.is_some() => return Ok(()),
-        (None, Some(delay_ms)) => Some(KeyHoldRecord::new(now_ms, delay_ms, 0)),
     };
-    key.review(txn)
+    key.review(txn)?;
+    Ok(before.is_some() && unavailable.is_some_and(|unavailable| unavailable.dependency.is_empty()))
 }

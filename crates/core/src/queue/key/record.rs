@@ -144,27 +144,29 @@ impl KeyState {
 
     /// How many more leases it may get, or why it may get none.
     pub(crate) fn room(&self, lease_ms: u64) -> Result<u64, KeyHoldReason> {
-        let slots = match (self.record.hold, self.limits.max_leased) {
-            (Some(hold), _) => u64::from(hold.is_probing && self.record.leased == 0),
-            (None, 0) => u64::MAX,
-            (None, most) => most.saturating_sub(self.record.leased),
+        let probes = self.record.hold.map_or(u64::MAX, KeyHoldRecord::slots);
+        let slots = match self.limits.max_leased {
+            0 => u64::MAX,
+            most => most.saturating_sub(self.record.leased),
         };
         match (slots, self.credit(lease_ms).map_or(u64::MAX, |credit| credit.messages())) {
             _ if self.is_paused() => Err(KeyHoldReason::Paused),
-            (0, _) if self.record.hold.is_some() => Err(KeyHoldReason::Unavailable),
+            _ if probes == 0 => Err(KeyHoldReason::Unavailable),
             (0, _) => Err(KeyHoldReason::MaxLeased),
             (_, 0) => Err(KeyHoldReason::Rate),
-            (slots, credit) => Ok(slots.min(credit)),
+            (slots, credit) => Ok(slots.min(credit).min(probes)),
         }
     }
 
     /// Counts a lease, and takes its credit.
-    pub(super) fn count_lease(&mut self, lease_ms: u64) {
+    pub(super) fn count_lease(&mut self, sequence: u64, lease_ms: u64) {
+        self.record.hold.iter_mut().for_each(|hold| hold.probe = Some(sequence));
         self.record.leased = self.record.leased.saturating_add(1);
         self.record.credit = self.credit(lease_ms).map(|credit| credit.less(1));
     }
 
-    pub(super) fn count_lease_ended(&mut self) -> Result<(), Fault> {
+    pub(super) fn count_lease_ended(&mut self, sequence: u64) -> Result<(), Fault> {
+        self.record.hold.iter_mut().for_each(|hold| hold.probe = hold.probe.filter(|probe| *probe != sequence));
         self.record.leased = self.record.leased.checked_sub(1).ok_or_else(|| self.broken("it has no lease"))?;
         Ok(())
     }

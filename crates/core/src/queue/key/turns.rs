@@ -214,7 +214,7 @@ impl Turn {
         }
         key.take(txn, priority, kind, number)?;
         index::leave_returned(txn, place, return_number)?;
-        key.count_lease(txn.header.lease_ms);
+        key.count_lease(place.sequence, txn.header.lease_ms);
         key.review(txn)?;
         Ok(name)
     }

@@ -45,7 +45,7 @@ pub(crate) fn split(name: &str) -> (&str, Option<usize>) {
 }
 
 impl Saga {
-    /// "An item has the key of its first step whose `key` reads the item."
+    /// The key of each item. In a story, all steps whose `key` reads the item have the same one.
     pub(super) fn item_keys(&self, each: &str, list: &[Json], now: Now) -> Vec<Option<Json>> {
         let field = self.inner(each).find_map(|step| step.key.strip_prefix("item."));
         let field = field.filter(|_| now.keys_share_places && list.len() > OPEN_ITEMS);
