@@ -17,7 +17,7 @@ use clap::Args;
 use futures::future::LocalBoxFuture;
 use serde::Serialize;
 use ticketrail_client::{Client, Output, Reason, Task, TaskContext, TaskError, Worked};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 
 use self::endpoint::{Endpoint, EndpointArgs};
 use self::exec::{Exec, STOPPED, named_exit};
@@ -72,7 +72,8 @@ Rail-Message-Id, Rail-Header-<Name> and so on; and in Content-Type and Idempoten
   429, 503  unavailable, as with exit code 69, and for as long as Retry-After says; so is a service that accepts no connection
   4xx       any other: permanent failure, as with exit code 65; behind a proxy, add --url-unavailable 404
   others    a failure with the code HTTP_<N>; redirects are not followed
-If a limit on leases counts the message, its request stays open past --time-limit, and keeps its lease until the service answers.
+If a limit on leases counts the message, its request stays open past --time-limit, and keeps its lease until the service answers: \
+for up to five times that limit more, and at least 5s.
 
 SIGTERM, SIGINT, SIGQUIT or SIGHUP: no new work is started, and running work has the --drain time to finish, or until a \
 second signal; then it is terminated, and its messages are released.";
@@ -125,20 +126,45 @@ enum Handler {
     Post(Box<Endpoint>, Statuses),
 }
 
+/// How long a request with a counted lease stays open after it was told to stop.
+#[derive(Clone)]
+struct Overtime {
+    time_limit: Option<Duration>,
+    is_stopping: watch::Receiver<bool>,
+}
+
+impl Overtime {
+    /// It ends before the SDK takes the worker for hung: a partner that hangs should open its breaker, and not end the worker.
+    async fn ended(mut self, context: &TaskContext) {
+        context.stop_requested().await;
+        let longest = self.time_limit.unwrap_or_default().max(Duration::from_secs(1)).saturating_mul(5);
+        let _ = tokio::time::timeout(longest, self.is_stopping.wait_for(|is_stopping| *is_stopping)).await;
+    }
+}
+
 impl Handler {
-    async fn work(self: Arc<Self>, task: Task, context: TaskContext) -> Result<Output, TaskError> {
+    async fn work(self: Arc<Self>, task: Task, context: TaskContext, overtime: Overtime) -> Result<Output, TaskError> {
         match &*self {
             Handler::Exec(exec) => exec.run(task, &context).await,
-            Handler::Post(endpoint, statuses) => post::post(endpoint, statuses, task, &context).await,
+            Handler::Post(endpoint, statuses) => tokio::select! {
+                biased;
+                done = post::post(endpoint, statuses, task, &context) => done,
+                () = overtime.ended(&context) => Err(TaskError::retry(STOPPED, "")),
+            },
         }
     }
 
-    async fn handle(self: Arc<Self>, task: Task, context: TaskContext) -> Result<Output, TaskError> {
+    async fn handle(
+        self: Arc<Self>,
+        task: Task,
+        context: TaskContext,
+        overtime: Overtime,
+    ) -> Result<Output, TaskError> {
         let (id, is_post) = (task.message.id.clone(), matches!(*self, Handler::Post(..)));
         // Most services go on with a request whose connection is closed, so only its answer shows that it has ended.
         let done = tokio::select! {
             biased;
-            done = context.run_to_end(self.work(task, context.clone())) => done,
+            done = context.run_to_end(self.work(task, context.clone(), overtime)) => done,
             () = context.stop_requested(), if is_post => Err(TaskError::retry(STOPPED, "")),
         };
         match &done {
@@ -245,10 +271,13 @@ async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
     if let Some(time_limit) = args.time_limit {
         worker = worker.timeout(time_limit);
     }
-    let handler = move |task, context| Arc::clone(&handler).handle(task, context);
+    let (stopping, is_stopping) = watch::channel(false);
+    let overtime = Overtime { time_limit: args.time_limit, is_stopping };
+    let handler = move |task, context| Arc::clone(&handler).handle(task, context, overtime.clone());
     let signals = Mutex::new(Signals::new()?);
     let first = async {
         signals.lock().await.recv().await;
+        stopping.send_replace(true);
     };
     let second = async {
         let (mut signals, since) = (signals.lock().await, Instant::now());

@@ -83,8 +83,8 @@ pub enum TaskError {
         text: String,
     },
     /// A dependency of the queue did not answer, or is out of order. No failure is counted, the message is held for up to a
-    /// minute, and the breaker of the dependency hears of it. If the message has a key, that is held too: for a few seconds, or
-    /// as [`TaskContext::retry_after`] says.
+    /// minute, and the breaker of the dependency hears of it. If the message has a key, that is held too, for as long as
+    /// [`TaskContext::retry_after`] says. It then gets one message at a time until one succeeds.
     #[error("a dependency is unavailable: {text}")]
     Unavailable {
         /// The name of the dependency, if the queue names several. Empty: all dependencies of the queue.

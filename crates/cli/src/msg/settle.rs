@@ -82,7 +82,7 @@ pub(super) struct Nack {
     /// As --permanent, and state that no attempt of this saga step had an effect: it counts as not done, even after a lost lease
     #[arg(long, conflicts_with_all = ["delay", "unavailable"])]
     no_effect: bool,
-    /// A dependency of the queue is unavailable: hold the message for up to a minute and its key for a few seconds, and count no failure
+    /// A dependency of the queue is unavailable: hold the message for up to a minute, and count no failure
     #[arg(long, conflicts_with_all = ["delay", "permanent"])]
     unavailable: bool,
     /// The dependency that is unavailable [default: all of the queue's]

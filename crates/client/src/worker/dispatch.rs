@@ -117,10 +117,15 @@ impl Dispatch {
     }
 }
 
+/// How long a handler must be overdue to count as hung.
+pub(super) fn hung_after(timeout: Duration) -> Duration {
+    timeout.saturating_mul(HUNG_AFTER_TIMEOUTS).max(HUNG_AFTER_MIN)
+}
+
 /// Waits until no slot can be expected to become free again.
 async fn hung(health: &Health, timeout: Option<Duration>) -> Error {
     let Some(timeout) = timeout else { return std::future::pending().await };
-    let limit = timeout.saturating_mul(HUNG_AFTER_TIMEOUTS).max(HUNG_AFTER_MIN);
+    let limit = hung_after(timeout);
     health.until_hung(limit).await;
     let got = format!("only handlers that still run {limit:?} later");
     Error::Config { expected: "handlers that end at their timeout", got }

@@ -13,7 +13,8 @@ pub enum WorkerState {
     Working,
     /// Its receives fail, and it keeps trying.
     Disconnected,
-    /// It cannot begin a handler: the runtime is blocked, or all handlers are past their timeout.
+    /// It cannot begin a handler: the runtime is blocked, or all handlers are past their timeout. Or a handler hangs with a lease that a
+    /// limit counts.
     Stalled,
     /// It receives no more, and waits for its handlers.
     Draining,
@@ -51,6 +52,8 @@ pub(super) enum Blockage {
     Overdue,
     /// The runtime has not begun its handler.
     NotBegun,
+    /// Its handler has long been overdue, and has a counted lease. So its limit may stop a queue while other slots are free.
+    Hung,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -60,6 +63,7 @@ struct Facts {
     is_disconnected: bool,
     overdue: usize,
     not_begun: usize,
+    hung: usize,
 }
 
 /// The facts from which a worker's state follows.
@@ -78,7 +82,7 @@ impl Health {
     fn state(&self, facts: &Facts) -> WorkerState {
         match facts.ending {
             Some(ending) => ending,
-            None if facts.not_begun > 0 || facts.overdue >= self.concurrency => WorkerState::Stalled,
+            None if facts.not_begun > 0 || facts.hung > 0 || facts.overdue >= self.concurrency => WorkerState::Stalled,
             None if facts.is_disconnected => WorkerState::Disconnected,
             None => WorkerState::Working,
         }
@@ -110,9 +114,9 @@ impl Health {
         Blocked(self, why)
     }
 
-    /// Waits until the worker is stalled, or until it is not.
+    /// Waits until the worker cannot begin a handler, or until it can.
     pub(super) async fn until_stalled(&self, is_stalled: bool) {
-        self.until(|facts| (self.state(facts) == WorkerState::Stalled) == is_stalled).await;
+        self.until(|facts| (self.state(&Facts { hung: 0, ..*facts }) == WorkerState::Stalled) == is_stalled).await;
     }
 
     /// Waits until all handlers have been past their timeout for `limit`.
@@ -142,6 +146,7 @@ impl Facts {
         match why {
             Blockage::Overdue => &mut self.overdue,
             Blockage::NotBegun => &mut self.not_begun,
+            Blockage::Hung => &mut self.hung,
         }
     }
 }
@@ -160,6 +165,14 @@ mod tests {
     use std::sync::Mutex;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_hung_counted_lease_is_reported_and_the_worker_goes_on() {
+        let health = Health::new(2, None);
+        let _hung = health.block(Blockage::Hung);
+        assert_eq!(health.state(&health.facts.borrow()), WorkerState::Stalled);
+        assert!(tokio::time::timeout(Duration::from_secs(1), health.until_stalled(false)).await.is_ok());
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_worker_is_hung_only_while_all_its_handlers_are_overdue() {

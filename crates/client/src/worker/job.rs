@@ -8,6 +8,7 @@ use ticketrail_proto::v1;
 use tokio::sync::{SemaphorePermit, watch};
 
 use super::batcher::Batcher;
+use super::dispatch::hung_after;
 use super::failure::UNTIL_AN_OPERATOR;
 use super::handler::{Handled, Running, Start};
 use super::health::{Blockage, Health};
@@ -243,7 +244,14 @@ impl<'a> Job<'a> {
         shared.warnings.say(&format!("{id}: {text}"));
         let _blocked = shared.health.block(Blockage::Overdue);
         shared.lingering.send_modify(|jobs| *jobs += 1);
-        let kept = keeping.await;
+        let kept =
+            match tokio::time::timeout(hung_after(shared.options.timeout.unwrap_or_default()), &mut keeping).await {
+                Ok(kept) => kept,
+                Err(_) => {
+                    let _hung = shared.health.block(Blockage::Hung);
+                    keeping.await
+                }
+            };
         shared.lingering.send_modify(|jobs| *jobs -= 1);
         kept
     }

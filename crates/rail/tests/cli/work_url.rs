@@ -185,14 +185,28 @@ fn retry_after_holds_only_the_key_of_its_message() {
 #[test]
 fn a_request_keeps_a_counted_lease_past_its_time_limit() {
     let (server, service) = (Server::start(&[]), Service::start(None));
-    server.rail(&["queue", "create", "jobs", "--max-leased", "1"]).ends(0);
+    server.rail(&["queue", "create", "jobs", "--max-leased", "1", "--max-attempts", "1"]).ends(0);
     send(&server, &json!({"body": "hang"}));
-    let work = ["work", "jobs", "--url", &service.url(), "--concurrency", "2", "--time-limit", "200ms"];
-    let mut worker = Background::rail(&server, &work);
+    let work = ["work", "jobs", "--url", &service.url(), "--time-limit", "200ms"];
+    let (began, mut worker) = (Instant::now(), Background::rail(&server, &work));
     worker.until_it_says("it keeps its lease");
+    counted(&server, "jobs", "moved_out", 1);
+    assert!(began.elapsed().as_secs() >= 5, "it had its overtime");
+    assert_eq!(causes(&server, "jobs")[0].0, "TIMEOUT");
     worker.signal(nix::sys::signal::Signal::SIGTERM);
     worker.ends(0);
-    assert_eq!(counted(&server, "jobs", "leased", 1)["failed"], 0);
+}
+
+#[test]
+fn the_end_of_the_drain_releases_a_counted_lease() {
+    let (server, service) = (Server::start(&[]), Service::start(None));
+    server.rail(&["queue", "create", "jobs", "--max-leased", "1"]).ends(0);
+    send(&server, &json!({"body": "hang"}));
+    let mut worker = Background::rail(&server, &["work", "jobs", "--url", &service.url(), "--drain", "200ms"]);
+    counted(&server, "jobs", "leased", 1);
+    worker.signal(nix::sys::signal::Signal::SIGTERM);
+    worker.ends(0);
+    assert_eq!(counted(&server, "jobs", "ready", 1)["failed"], 0);
 }
 
 #[test]
