@@ -3,6 +3,7 @@ package ticketrail
 import (
 	"cmp"
 	"context"
+	"sync"
 
 	"github.com/ticketrail/ticketrail/sdks/go/internal/bridge"
 )
@@ -20,7 +21,7 @@ func judge(ctx context.Context, body, anyTask any, handler func(func(any) error)
 		return bridge.Judgement{Verdict: describe(err).settlement(), Commit: Commit{}}, err
 	}
 	var returned any
-	done, err := invoke(ctx, &Client{namespace: "default", hooks: &hooks{}}, encoded, task, func(encoded []byte) (_ any, err error) {
+	done, err := invoke(ctx, &Client{namespace: "default", hooks: &hooks{}, drained: new(sync.Map)}, encoded, task, func(encoded []byte) (_ any, err error) {
 		returned, err = handler(func(target any) error {
 			if err := (bodies{}).decode(encoded, cmp.Or(task.ContentType, contentType), target); err != nil {
 				return Permanent("DECODE", err)

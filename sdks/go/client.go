@@ -37,7 +37,7 @@ type Client struct {
 	sends        *sharing[*wire.EnqueueResult]
 	publishes    *sharing[*wire.PublishResult]
 	starts       *sharing[*wire.SagaPartResult]
-	drained      sync.Map // has each *worker from the end of its drain until it holds no lease
+	drained      *sync.Map // has each *worker from the end of its drain until it holds no lease
 }
 
 // A ClientOption is a setting for [NewClient].
@@ -167,6 +167,7 @@ func NewClient(options ...ClientOption) (*Client, error) {
 	}
 	namespace := cmp.Or(s.namespace, s.getenv("TICKETRAIL_NAMESPACE"), "default")
 	c := &Client{
+		drained:   new(sync.Map),
 		namespace: namespace, timeout: s.timeout, logger: s.logger, bodies: bodies{s.codec}, hooks: &s.hooks,
 		maxBodyBytes: s.maxBodyBytes, forTests: s.forTests,
 	}
