@@ -193,6 +193,7 @@ impl Caller {
         self.shared.writes.tick();
         let accepted = outcomes.iter().filter(|outcome| matches!(outcome, EnqueueOutcome::In { .. })).count();
         self.shared.tally.see("messages", accepted);
+        self.shared.tally.see("accepted_enqueues", usize::from(accepted > 0));
         let duplicates = outcomes.iter().filter(|outcome| matches!(outcome, EnqueueOutcome::In { dup: Some(_), .. }));
         self.shared.tally.see("duplicates", duplicates.count());
         let by_key =

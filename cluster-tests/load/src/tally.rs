@@ -40,7 +40,7 @@ impl Tally {
 
     /// How often something was observed: `messages` enqueued, `duplicates` among them, `deliveries`, `redeliveries`,
     /// `dead`, `acked`, `taken` (acked as received), `cancelled`, `rescheduled`, `children`, `leases_lost`, `overruns`,
-    /// `silent`, `keys_full` (messages that the `max_depth` of their key has refused).
+    /// `silent`, `keys_full` (messages that the `max_depth` of their key has refused), `accepted_enqueues` (calls that added a message).
     pub fn seen(&self, name: &str) -> u64 {
         self.lock().seen.get(name).copied().unwrap_or(0)
     }

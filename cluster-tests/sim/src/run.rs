@@ -8,7 +8,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use ticketrail_history::Recorder;
-use ticketrail_history::format::Kind;
 use ticketrail_load::{EventLedger, Phase};
 
 use crate::charges::Charges;
@@ -166,7 +165,7 @@ fn play_with(
     nemesis.heal(world);
     *healed = Some(world.elapsed());
     apart.calm();
-    let written = |clients: &Clients| clients.load.tally().of(Kind::Enqueue).ok;
+    let written = |clients: &Clients| clients.load.tally().seen("accepted_enqueues");
     // Each producer may have one call in progress that started before the repair. So one more success is needed.
     let wanted = written(clients) + u64::from(options.producers) + 1;
     if !world.until(SERVED, |_| written(clients) >= wanted)? {
