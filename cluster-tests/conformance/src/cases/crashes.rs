@@ -12,10 +12,11 @@ use crate::judge::{self, signal, step};
 use crate::stage::{Stage, with};
 use crate::wait::{same, until};
 
-/// A commit waits for lock 1 if it writes one of the `stops`.
+/// A commit waits for lock 1 if it writes one of the `stops`. PostgreSQL must not abort it when the worker dies, even if the SDK asks for that.
 const STOPS: &str = "\
     CREATE TABLE effects (key text); CREATE TABLE stops (key text, state text); \
     CREATE FUNCTION stop() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN \
+    PERFORM set_config('client_connection_check_interval', '0', true); \
     PERFORM pg_advisory_xact_lock_shared(1) FROM stops WHERE (key, state) = (NEW.key, NEW.state); RETURN NULL; END $$; \
     CREATE CONSTRAINT TRIGGER stop AFTER INSERT OR UPDATE ON ticketrail_inbox INITIALLY DEFERRED \
     FOR EACH ROW EXECUTE FUNCTION stop()";
