@@ -63,7 +63,7 @@ func (c *connections) room() int {
 	return 0
 }
 
-// take has j.connected closed once the job may hold a connection.
+// take queues a job for a connection. j.connected is closed when its turn comes.
 func (c *connections) take(j *job) {
 	pools.Lock()
 	defer pools.Unlock()
@@ -73,7 +73,7 @@ func (c *connections) take(j *job) {
 	}
 }
 
-// giveBack ends a job's hold, or its wait.
+// giveBack passes a job's connection on to the next job, or takes a waiting job out of the queue.
 func (c *connections) giveBack(j *job) {
 	pools.Lock()
 	defer pools.Unlock()
@@ -84,6 +84,7 @@ func (c *connections) giveBack(j *job) {
 	c.changed()
 }
 
+// changed wakes the workers, and forgets a pool that nothing uses. The lock must be held.
 func (c *connections) changed() {
 	for _, w := range c.workers {
 		w.wake()
@@ -100,5 +101,5 @@ func (c *connections) allOverdue() bool {
 	}
 	pools.Lock()
 	defer pools.Unlock()
-	return len(c.jobs) >= c.limit && !slices.ContainsFunc(c.jobs[:c.limit], func(j *job) bool { return !j.overdue.Load() })
+	return len(c.jobs) >= c.limit && !slices.ContainsFunc(c.jobs[:c.limit], func(j *job) bool { return !j.pastTimeout.Load() })
 }

@@ -16,7 +16,7 @@ import (
 const (
 	// How long a slot rests after a dependency was unavailable, unless a breaker slows the worker down.
 	restTime = time.Second
-	// From this many unavailable results in a row, more is down than a few keys.
+	// After this many unavailable results in a row, the whole dependency is taken to be down, and not just a few keys.
 	allDownFrom = 20
 	// How long a leased message waits for a connection before it is given back.
 	connectionWait = time.Second
@@ -39,10 +39,10 @@ type job struct {
 	saga                    *wire.SagaDelivery
 	progress                *progress
 
-	ctx       context.Context
-	cancel    context.CancelCauseFunc // of the handler
-	connected chan struct{}           // closed once it may hold a connection; nil if it need not ask
-	overdue   atomic.Bool
+	ctx         context.Context
+	cancel      context.CancelCauseFunc // of the handler
+	connected   chan struct{}           // closed once it may hold a connection; nil if it needs none, or the pool has no limit
+	pastTimeout atomic.Bool             // other workers of the pool read it
 
 	// The worker's lock guards the rest.
 	lease
@@ -66,6 +66,7 @@ func (w *worker) newJob(delivery *wire.Delivery, leasedAt time.Time) *job {
 		queue: delivery.Message.GetQueue(), progress: &progress{bodies: w.client.bodies},
 		firstEnqueuedAt: cmp.Or(delivery.FirstEnqueuedAt, delivery.Message.GetEnqueuedAt()).AsTime(),
 	}
+	// A server before 0.4.0 does not say which leases count.
 	j.counted, j.holdsKey = *cmp.Or(delivery.LeaseCounted, &delivery.Limited), delivery.HoldsKey
 	j.task.progress = j.progress
 	j.ctx, j.cancel = context.WithCancelCause(w.handling)
@@ -110,10 +111,13 @@ func (j *job) run() {
 func (j *job) conclude(done outcome, err error) {
 	w := j.worker
 	w.mu.Lock()
-	late := j.late
+	late, withdrawn := j.late, j.isWithdrawn(time.Now())
 	w.mu.Unlock()
 	unavailable := false
 	switch {
+	case withdrawn:
+		j.decide(release(), nil)
+		return
 	case late != nil:
 		unavailable = j.fail(late) == kindUnavailable
 	case err == nil:
@@ -251,8 +255,8 @@ func (j *job) timed(ctx context.Context, until deadline, handle boundHandler) (o
 }
 
 // within runs a handler under a deadline. At the deadline, overdue becomes the job's verdict, although the handler may go on.
-// With a counted lease, that waits until the handler returns. If it then succeeds, its result is still returned. A handler that has
-// been told to stop does not begin.
+// With a counted lease, the verdict waits until the handler returns. A late success is still returned, so that an inbox records it.
+// A handler that has been told to stop does not begin.
 func within[T any](
 	ctx context.Context, j *job, deadline time.Time, overdue error, handle func(context.Context) (T, error),
 ) (result T, err error) {
@@ -280,13 +284,17 @@ func within[T any](
 // whileOverdue runs from a handler's deadline until it has returned.
 func (j *job) whileOverdue(overdue error, returned <-chan struct{}) {
 	w := j.worker
-	w.update(func() { w.overdue++; j.overdue.Store(true) })
-	defer w.update(func() { w.overdue--; j.overdue.Store(false) })
+	w.update(func() { w.overdue++; j.pastTimeout.Store(true) })
+	defer w.update(func() { w.overdue--; j.pastTimeout.Store(false) })
 	switch {
 	case j.counted:
-		if j.ctx.Err() == nil {
-			w.update(func() { j.late = overdue })
-		}
+		w.update(func() {
+			j.overdue = true
+			// A handler that was told to stop before its timeout counts no failure.
+			if j.ctx.Err() == nil {
+				j.late = overdue
+			}
+		})
 		if staysOpen(returned, graceTime) {
 			w.client.log().Warn("ticketrail: a handler is still running after its timeout, and keeps its lease until it returns",
 				append(j.logFields(), "queue", j.queue)...)
@@ -303,6 +311,7 @@ func (j *job) whileOverdue(overdue error, returned <-chan struct{}) {
 	<-returned
 }
 
+// staysOpen reports whether done is still open after the wait.
 func staysOpen(done <-chan struct{}, wait time.Duration) bool {
 	select {
 	case <-done:

@@ -11,20 +11,50 @@ const (
 	keepEvery = 100 * time.Millisecond
 	// What is left of a lease at most once the server refuses to extend it.
 	lastMinute = time.Minute
+	// The counted lease of a step is extended within 20 s, because a cancel cuts it to a minute without notice.
+	stepInterval = 20*time.Second - keepEvery
 )
 
-// A lease is counted on the monotonic clock, from before the server granted it. So it never seems longer than it is.
+// A lease is measured on the monotonic clock, from before the server granted it. So it never seems longer than it is.
 type lease struct {
 	ends     time.Time
 	extendAt time.Time
-	third    time.Duration
-	final    bool // it cannot be extended any more
+	interval time.Duration // between two extensions
+	final    bool          // it cannot be extended any more
+
+	// Only a counted lease becomes overdue: at its handler's timeout, or when its saga refuses an extension.
+	overdue, overdueSent bool
+	withdrawnAt          time.Time // when that saga stops waiting for a result; zero without a refusal
 }
 
-func (l *lease) renew(from time.Time, remaining time.Duration) {
+func (l *lease) isWithdrawn(now time.Time) bool {
+	return !l.withdrawnAt.IsZero() && now.After(l.withdrawnAt)
+}
+
+func (j *job) renew(from time.Time, remaining time.Duration) {
+	interval := remaining / 3
+	if j.counted && j.saga != nil {
+		interval = min(interval, stepInterval)
+	}
 	// Answers may overtake each other.
-	if ends := from.Add(remaining); ends.After(l.ends) {
-		l.ends, l.third, l.extendAt = ends, remaining/3, from.Add(remaining/3)
+	if ends := from.Add(remaining); ends.After(j.ends) {
+		j.ends, j.interval, j.extendAt = ends, interval, from.Add(interval)
+	}
+}
+
+// refusedBySaga gives the handler the rest of the lease, at most a minute. A counted lease is then extended as overdue, unless the
+// server is too old for that and has refused such an extension too.
+func (j *job) refusedBySaga(wasOverdue bool) {
+	if j.final || !wasOverdue && !j.withdrawnAt.IsZero() {
+		return // another answer has overtaken this one
+	}
+	if time.Until(j.ends) > lastMinute {
+		j.ends = time.Now().Add(lastMinute)
+	}
+	if j.counted && !wasOverdue {
+		j.overdue, j.withdrawnAt = true, j.ends
+	} else {
+		j.final, j.withdrawnAt = true, time.Time{}
 	}
 }
 
@@ -41,22 +71,22 @@ func (w *worker) keepLeases() {
 		var due []extension
 		now := time.Now()
 		w.mu.Lock()
-		// The state also depends on the other workers of its pool.
+		// Handlers of other workers can stall this one, by holding all connections of their pool.
 		if w.report(); w.isHung() {
 			w.stop(ErrStalled)
 		}
 		for j := range w.jobs {
 			// The cluster's clock stands still while it has no leader. So the lease may be alive, and is still extended.
-			if now.After(j.ends) {
+			if now.After(j.ends) || j.isWithdrawn(now) {
 				j.cancel(ErrLeaseLost)
 			}
 			if j.final {
 				continue
 			}
-			if progress := j.dueProgress(now); progress != nil || now.After(j.extendAt) {
+			if progress := j.dueProgress(now); progress != nil || now.After(j.extendAt) || j.overdue && !j.overdueSent {
 				// The next extension does not wait for the answer to this one, which may be lost.
-				j.extendAt = now.Add(j.third)
-				due = append(due, extension{j, progress})
+				j.extendAt, j.overdueSent = now.Add(j.interval), j.overdue
+				due = append(due, extension{j, progress, j.overdue})
 			}
 		}
 		w.mu.Unlock()
@@ -77,6 +107,7 @@ func (w *worker) keepLeases() {
 type extension struct {
 	*job
 	newProgress *[]byte
+	asOverdue   bool
 }
 
 // size returns the most bytes that it takes in a request.
@@ -90,7 +121,7 @@ func (e extension) size() int {
 func (w *worker) extend(jobs []extension) {
 	in, out := &wire.ExtendRequest{RequestId: newRequestID(), Extensions: make([]*wire.Extension, len(jobs))}, &wire.ExtendResponse{}
 	for i, j := range jobs {
-		in.Extensions[i] = &wire.Extension{LeaseToken: j.token, Lease: optionalDuration(w.lease)}
+		in.Extensions[i] = &wire.Extension{LeaseToken: j.token, Lease: optionalDuration(w.lease), Overdue: j.asOverdue}
 		if j.newProgress != nil {
 			in.Extensions[i].Progress = *j.newProgress
 		}
@@ -107,7 +138,7 @@ func (w *worker) extend(jobs []extension) {
 	} else if j := jobs[0]; refused && j.newProgress != nil {
 		// A progress that is refused must not cost the lease.
 		w.update(func() { j.progressAnswered(j.newProgress, false) })
-		w.extend([]extension{{job: j.job}})
+		w.extend([]extension{{job: j.job, asOverdue: j.asOverdue}})
 		return
 	}
 	var lost []string
@@ -131,11 +162,9 @@ func (w *worker) extend(jobs []extension) {
 					j.end()
 				}
 			case reason == "SAGA_CANCELLING" || reason == "STEP_OVERDUE":
-				if j.final = true; time.Until(j.ends) > lastMinute {
-					j.ends = time.Now().Add(lastMinute)
-				}
+				j.refusedBySaga(j.asOverdue)
 			default:
-				j.extendAt = time.Now().Add(min(j.third, backoffCap))
+				j.extendAt = time.Now().Add(min(j.interval, backoffCap))
 			}
 		}
 	})

@@ -58,7 +58,7 @@ func WorkPgx[T, O, X any](
 	}
 	defer inbox.startPruning(ctx, client, markerRows, keep)()
 
-	return runWorker(ctx, client, oneQueue(queue), settings, func(ctx context.Context, j *job) (outcome, error) {
+	return runWorker(ctx, client, []string{queue}, settings, func(ctx context.Context, j *job) (outcome, error) {
 		return inbox.runJob(ctx, j, func(t *transaction, until deadline) (outcome, error) {
 			return j.once(ctx, t, until, func(ctx context.Context) (outcome, error) {
 				// A handler that takes bytes may change them, and may run again.

@@ -150,17 +150,14 @@ func (p *Participant) Run(ctx context.Context) error {
 		return p.err
 	}
 	settings := p.settings
+	settings.laterStepsFirst = true
 	if inbox, _ := p.inbox.(*PostgresInbox); inbox != nil {
 		defer inbox.startPruning(ctx, p.client, sagaRows, longestKept)()
 		if len(p.inTx) > 0 {
 			settings.pool, settings.inTransaction = inbox.pool, p.inTransaction
 		}
 	}
-	var order queueOrder
-	for _, queue := range p.queues {
-		order.add(queue, p.handlers[place{queue, false}] != nil)
-	}
-	return runWorker(ctx, p.client, order, settings, p.handle)
+	return runWorker(ctx, p.client, p.queues, settings, p.handle)
 }
 
 func (p *Participant) inTransaction(task *Task) bool {

@@ -16,7 +16,7 @@ type pool interface {
 	begin(ctx context.Context, level sql.IsolationLevel) (session, error)
 	// txType is the type of a session's tx.
 	txType() reflect.Type
-	// size returns the application's pool, and its most connections: 0 if it shows no limit.
+	// size returns the application's pool, and its limit of connections: 0 if it has none, or does not tell.
 	size() (identity any, connections int)
 }
 
@@ -86,7 +86,7 @@ func resultOf(method reflect.Value) reflect.Value {
 type sqlSession struct {
 	conn       *sql.Conn
 	open       *sql.Tx
-	keepSocket func() bool // as in a pgxSession; nil with another driver
+	keepSocket func() bool // stops the context from closing the socket, and reports whether that was in time; nil without pgx
 }
 
 func (s sqlSession) tx() any { return s.open }

@@ -113,7 +113,7 @@ type retries struct {
 	overdue             error // the cause of an error for missing the deadline, if that is the caller's
 	failures            int
 	last                *Error
-	onNoRoom            func() // if set, hears of each wait for room
+	onNoRoom            func() // if set, is called before each wait for room
 }
 
 func newRetries(ctx context.Context, began time.Time, timeout time.Duration) *retries {
@@ -232,7 +232,7 @@ func (c *Client) attempt(ctx context.Context, r *request, wait time.Duration, de
 	if !sent {
 		failed = &Error{Kind: ErrUnavailable, Text: answer.Message()}
 	} else if failed.Reason == "" && r.id != nil && r.method != wire.MethodReceive {
-		// Of the other calls, it is the answer that can be too large.
+		// For a read or a receive, the same status may mean that the answer is too large.
 		failed = cmp.Or(tooLarge(answer, proto.Size(r.in)), failed)
 	}
 	// A long poll ends with PERMISSION_DENIED if its token is revoked.

@@ -10,7 +10,7 @@ import (
 	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
 )
 
-// A worker that cannot settle says so after this time, and then once in a while.
+// A worker that cannot settle logs a warning after warnAfter, and repeats it at most once in warnEvery.
 const (
 	warnAfter = 3 * time.Second
 	warnEvery = 30 * time.Second
@@ -76,7 +76,7 @@ func (w *worker) settleBatch(jobs []*job) {
 			case !w.worthRetrying(j, failed):
 				w.finish(j, failed)
 			case err == nil:
-				// Here, it would hold up the verdicts behind it.
+				// Retried in this batch, it would hold up the verdicts behind it.
 				go w.settleAlone(j, j.verdict)
 			default:
 				again = append(again, j)
@@ -165,7 +165,7 @@ func (w *worker) settleCall(oldest *job, settlements []*wire.Settlement, divisib
 	r := &request{method: wire.MethodSettle, in: in, out: out, id: in.RequestId, timeout: defaultCallTimeout, divisible: divisible}
 	r.failed = func(err *Error) {
 		if !err.final {
-			// The call may still change its error.
+			// A copy, because the call goes on to modify err.
 			w.cannotSettle(oldest, errors.New(err.Error()))
 		}
 	}
@@ -203,5 +203,13 @@ func (w *worker) finish(j *job, err error) {
 	if err != nil && w.alive.Err() == nil {
 		w.client.log().Warn("ticketrail: a message is not settled, and may be delivered again", "id", j.id, "error", err)
 	}
-	w.update(j.end)
+	w.update(func() {
+		if Reason(err) != "LEASE_LOST" || !j.overdue || j.final || j.verdict.GetAck() == nil {
+			j.end()
+			return
+		}
+		// The ack came too late for its saga, but the lease still takes a slot of its limit.
+		j.final = true
+		go w.settleAlone(j, release())
+	})
 }

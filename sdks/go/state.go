@@ -14,8 +14,8 @@ const (
 	WorkerWorking WorkerState = "working"
 	// WorkerDisconnected means that its receives fail, and it keeps trying.
 	WorkerDisconnected WorkerState = "disconnected"
-	// WorkerStalled means that all its handlers, or all that hold its pool's connections, are past their timeout; or that
-	// one whose lease a max_leased counts has been so for five timeouts and at least 5 s.
+	// WorkerStalled means that all its handlers, or all that hold its pool's connections, are past their timeout. One handler
+	// is enough if a max_leased counts its lease, and it has been overdue for five timeouts and at least 5 s.
 	WorkerStalled WorkerState = "stalled"
 	// WorkerDraining means that it receives no more, and waits for its handlers.
 	WorkerDraining WorkerState = "draining"

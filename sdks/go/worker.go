@@ -27,7 +27,7 @@ const (
 
 // Why a handler's context has ended, as [context.Cause] returns it. After a timeout, the cause is [context.DeadlineExceeded].
 var (
-	// ErrLeaseLost means that another worker may have the message.
+	// ErrLeaseLost means that another worker may have the message, or that its saga has stopped waiting for it.
 	ErrLeaseLost = errors.New("ticketrail: the lease is lost")
 	// ErrStopped means that the worker is stopping, and the drain time is over.
 	ErrStopped = errors.New("ticketrail: the worker has stopped")
@@ -42,10 +42,11 @@ type workerSettings struct {
 	name                  string
 	listener              func(WorkerState)
 	marks                 bool // the worker writes processed markers
+	laterStepsFirst       bool
 	markerRetention       *time.Duration
 	isolation             sql.IsolationLevel
 	pool                  pool             // nil unless a handler runs in the inbox's transaction
-	inTransaction         func(*Task) bool // whether the handler of this message does
+	inTransaction         func(*Task) bool // whether this message's handler needs a connection of the pool
 }
 
 // WithConcurrency sets how many handlers run at a time, from 1 to 5,000. The default is 8.
@@ -118,7 +119,7 @@ func Work[T, O any](
 	if settings.isolation != sql.LevelDefault {
 		return invalid("expected WithIsolation only for handlers in the inbox's transaction, but Work has none; use WorkTx")
 	}
-	return runWorker(ctx, client, oneQueue(queue), settings, func(ctx context.Context, j *job) (outcome, error) {
+	return runWorker(ctx, client, []string{queue}, settings, func(ctx context.Context, j *job) (outcome, error) {
 		return j.timed(ctx, newDeadline(settings.timeout), func(ctx context.Context) (outcome, error) {
 			return invoke(ctx, client, j.body, j.task, func(body T) (O, error) { return handler(ctx, body, j.task) })
 		})
@@ -129,7 +130,7 @@ func Work[T, O any](
 type worker struct {
 	workerSettings
 	client      *Client
-	order       queueOrder // only the goroutine that receives uses it
+	queues      []string
 	connections *connections
 	handle      func(context.Context, *job) (outcome, error)
 
@@ -139,19 +140,19 @@ type worker struct {
 	committing context.Context // ends when commits that still wait are given up, and their messages released
 	alive      context.Context // ends when the last requests are given up
 	verdicts   chan *job
-	changed    chan struct{} // tells the one who waits that a slot or a connection is free, or a job has ended
+	changed    chan struct{} // wakes await when a slot or a connection is free, or a job has ended
 
 	mu                sync.Mutex
 	busy              int               // slots that are taken
 	jobs              map[*job]struct{} // that are not settled
 	unavailableInARow int
-	settleFailure     error // the latest
+	settleFailure     error // why the latest attempt to settle failed
 	settleWarnedAt    time.Time
 	health
 }
 
 func runWorker(
-	ctx context.Context, client *Client, order queueOrder, settings workerSettings,
+	ctx context.Context, client *Client, queues []string, settings workerSettings,
 	handle func(context.Context, *job) (outcome, error),
 ) error {
 	running, stop := context.WithCancelCause(ctx)
@@ -162,7 +163,7 @@ func runWorker(
 	committing, endCommits := context.WithCancel(alive)
 	defer endCommits()
 	w := &worker{
-		workerSettings: settings, client: client, order: order, handle: handle,
+		workerSettings: settings, client: client, queues: queues, handle: handle,
 		running: running, stop: stop, handling: handling, committing: committing, alive: alive,
 		verdicts: make(chan *job, heldPerSlot*settings.concurrency), changed: make(chan struct{}, 1), jobs: map[*job]struct{}{},
 	}
@@ -251,7 +252,7 @@ func (w *worker) receive() (open *request, _ error) {
 					warned = true
 					w.update(func() { w.disconnected = true })
 					w.client.log().Warn("ticketrail: the worker cannot receive, and keeps trying",
-						"queue", w.order.queues[len(w.order.queues)-1].name, "error", err.Text)
+						"queue", w.queues[0], "error", err.Text)
 				}
 			}
 		}
@@ -273,10 +274,9 @@ func (w *worker) receive() (open *request, _ error) {
 }
 
 func (w *worker) newReceive(messages int) *request {
-	queues := w.order.next()
 	in := &wire.ReceiveRequest{
-		RequestId: newRequestID(), Namespace: w.client.namespace, Queue: queues[0], MoreQueues: queues[1:],
-		MaxMessages: uint32(messages), Lease: optionalDuration(w.lease), Worker: w.name,
+		RequestId: newRequestID(), Namespace: w.client.namespace, Queue: w.queues[0], MoreQueues: w.queues[1:],
+		MaxMessages: uint32(messages), Lease: optionalDuration(w.lease), Worker: w.name, LaterStepsFirst: w.laterStepsFirst,
 	}
 	return &request{
 		method: wire.MethodReceive, in: in, out: &wire.ReceiveResponse{}, id: in.RequestId,
@@ -306,7 +306,7 @@ func (w *worker) awaitSlots() (free int) {
 	}
 	for w.running.Err() == nil {
 		if w.await(w.running, time.Hour, atLeast(1)) {
-			// Another worker may take the free connections meanwhile. Asking for none would let it starve this one.
+			// Ask for one message even if another worker takes the free connections meanwhile, or it could starve this one.
 			w.await(w.running, linger, atLeast(min(w.concurrency, w.connections.room(), maxBatch)))
 			return max(free, 1)
 		}
@@ -320,7 +320,6 @@ func (w *worker) accept(received *request) {
 	leasedAt := received.sentAt.Add(min(reply.Waited.AsDuration(), time.Since(received.sentAt)))
 	jobs := make([]*job, len(reply.Deliveries))
 	for i, delivery := range reply.Deliveries {
-		w.order.note(delivery)
 		jobs[i] = w.newJob(delivery, leasedAt)
 		if w.connections != nil && w.inTransaction(jobs[i].task) {
 			w.connections.take(jobs[i])

@@ -18,12 +18,14 @@ import (
 	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
 )
 
-// A workerNode is a mock that delivers some messages. Its transcript has what it has accepted, and the client's log.
+// A workerNode is a mock that delivers some messages. Its transcript has the items that it has answered, and the client's log.
 type workerNode struct {
 	t          *testing.T
 	client     *Client
 	mu         sync.Mutex
 	transcript strings.Builder
+	// refuseItem gives the reason for which an extension or a settlement is refused, if any. Set it before the worker starts.
+	refuseItem func(proto.Message) string
 }
 
 func delivery(name string) *wire.Delivery {
@@ -32,9 +34,10 @@ func delivery(name string) *wire.Delivery {
 
 func newWorkerNode(t *testing.T, refuse func(proto.Message) error, deliveries ...*wire.Delivery) *workerNode {
 	t.Parallel()
-	n := &workerNode{t: t}
+	n := &workerNode{t: t, refuseItem: func(proto.Message) string { return "" }}
 	n.client = clientOf(t, mockNode(t, methods{
 		wire.MethodReceive: answer(func(ctx context.Context, in *wire.ReceiveRequest) (proto.Message, error) {
+			fmt.Fprintln(n, "receive from", in.Queue, in.MoreQueues, "later steps first:", in.LaterStepsFirst)
 			n.mu.Lock()
 			given := deliveries[:min(len(deliveries), int(in.MaxMessages))]
 			deliveries = deliveries[len(given):]
@@ -52,7 +55,11 @@ func newWorkerNode(t *testing.T, refuse func(proto.Message) error, deliveries ..
 			for _, s := range in.Settlements {
 				verdict := strings.TrimPrefix(fmt.Sprintf("%T", s.Verdict), "*wire.Settlement_")
 				fmt.Fprintf(n, "settled %s: %s %s\n", s.LeaseToken, verdict, s.GetRetry().GetCode())
-				out.Results = append(out.Results, &wire.SettleResult{})
+				result := &wire.SettleResult{}
+				if reason := n.refuseItem(s); reason != "" {
+					result.Outcome = &wire.SettleResult_Error{Error: &wire.ItemError{Code: int32(codes.FailedPrecondition), Reason: reason}}
+				}
+				out.Results = append(out.Results, result)
 			}
 			return out, nil
 		}),
@@ -62,8 +69,12 @@ func newWorkerNode(t *testing.T, refuse func(proto.Message) error, deliveries ..
 			}
 			out, extended := &wire.ExtendResponse{}, &wire.Extended{LeaseRemaining: durationpb.New(time.Hour)}
 			for _, e := range in.Extensions {
-				fmt.Fprintf(n, "extended %s\n", e.LeaseToken)
-				out.Results = append(out.Results, &wire.ExtendResult{Outcome: &wire.ExtendResult_Extended{Extended: extended}})
+				fmt.Fprintf(n, "extended %s, overdue: %t\n", e.LeaseToken, e.Overdue)
+				result := &wire.ExtendResult{Outcome: &wire.ExtendResult_Extended{Extended: extended}}
+				if reason := n.refuseItem(e); reason != "" {
+					result.Outcome = &wire.ExtendResult_Error{Error: &wire.ItemError{Reason: reason}}
+				}
+				out.Results = append(out.Results, result)
 			}
 			return out, nil
 		}),
@@ -114,6 +125,8 @@ func TestACountedLeaseOutlastsTheTimeout(t *testing.T) {
 	n.work(func(context.Context, string, *Task) (any, error) { <-proceed; return nil, nil }, WithTimeout(time.Second))
 	n.await("settled rated: Retry TIMEOUT", 1)
 	n.await("keeps its lease", 2)
+	n.await("overdue: true", 2)
+	same(t, "extensions of the other lease", n.count("extended rated"), 0)
 	same(t, "settlements while the handlers run", n.count("settled "), 1)
 	close(proceed)
 	n.await("settled counted: Retry TIMEOUT", 1)
@@ -215,22 +228,96 @@ func TestAHeldKeyRestsASlotOnlyIfEverythingIsDown(t *testing.T) {
 		[]int{0, 2, 0, 0, 1})
 }
 
-func TestUndosAndLaterStepsComeFirstAndNoneStarves(t *testing.T) {
-	var order queueOrder
-	for _, name := range []string{"refund", "ship", "charge"} {
-		order.add(name, name != "refund")
+func TestOnlyAParticipantAsksForLaterStepsFirst(t *testing.T) {
+	n := newWorkerNode(t, refuseNothing)
+	n.work(n.hang)
+	p, nothing := NewParticipant(n.client, NewMemoryInbox()), func(context.Context, string, *Call) (any, error) { return nil, nil }
+	Step(p, "charge", nothing)
+	Undo(p, "refund", nothing)
+	Step(p, "ship", nothing)
+	ended := make(chan error)
+	go func() { ended <- p.Run(t.Context()) }()
+	t.Cleanup(func() { same(t, "the participant's error", <-ended, nil) })
+	n.await("receive from charge [refund ship] later steps first: true", 1)
+	n.await("receive from orders [] later steps first: false", 1)
+}
+
+func stepDelivery(counted bool, lease time.Duration) *wire.Delivery {
+	step := delivery("step")
+	step.Saga, step.Limited, step.LeaseCounted, step.LeaseRemaining = &wire.SagaDelivery{}, true, &counted, durationpb.New(lease)
+	return step
+}
+
+func TestACountedLeaseOutlastsTheRefusalOfItsSaga(t *testing.T) {
+	for name, c := range map[string]struct {
+		reason, ackRefusal string
+		waitsForStop       bool
+		acks, releases     int
+	}{
+		"a result in time": {reason: "STEP_OVERDUE", acks: 1},
+		"a refused ack":    {reason: "STEP_OVERDUE", ackRefusal: "LEASE_LOST", acks: 1, releases: 1},
+		"a late result":    {reason: "SAGA_CANCELLING", waitsForStop: true, releases: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			lease := time.Hour
+			if c.waitsForStop {
+				lease = 5 * time.Second
+			}
+			n, proceed, tasks := newWorkerNode(t, refuseNothing, stepDelivery(true, lease)), make(chan struct{}), make(chan *Task, 1)
+			n.refuseItem = func(item proto.Message) string {
+				if e, ok := item.(*wire.Extension); ok && !e.Overdue {
+					return c.reason
+				} else if s, _ := item.(*wire.Settlement); s.GetAck() != nil {
+					return c.ackRefusal
+				}
+				return ""
+			}
+			stop := n.work(func(ctx context.Context, _ string, task *Task) (any, error) {
+				context.AfterFunc(ctx, func() { fmt.Fprintln(n, "told:", context.Cause(ctx)) })
+				tasks <- task
+				err := task.ReportProgress(1) // brings the extension forward
+				<-proceed
+				return nil, err
+			})
+			n.await("overdue: true", 1)
+			if c.waitsForStop {
+				n.await("told: "+ErrLeaseLost.Error(), 1)
+				before := n.count("overdue: true")
+				same(t, "the error of a progress", (<-tasks).ReportProgress(2), nil)
+				n.await("overdue: true", before+1)
+			} else {
+				same(t, "told to stop", n.count("told:"), 0)
+			}
+			same(t, "settlements while the handler runs", n.count("settled step"), 0)
+			close(proceed)
+			n.await("settled step", c.acks+c.releases)
+			stop()
+			same(t, "acks and releases", []int{n.count("step: Ack"), n.count("step: Release")}, []int{c.acks, c.releases})
+		})
 	}
-	deliver := func(queue string, stepsBefore uint32) {
-		order.note(&wire.Delivery{Message: &wire.Message{Queue: queue}, Saga: &wire.SagaDelivery{StepsBefore: stepsBefore, Undo: queue == "refund"}})
+}
+
+func TestARefusalIsFinalWithAnOlderServerOrALeaseThatIsNotCounted(t *testing.T) {
+	n := newWorkerNode(t, refuseNothing)
+	n.refuseItem = func(proto.Message) string { return "SAGA_CANCELLING" }
+	w := &worker{client: n.client, handling: t.Context(), alive: t.Context()}
+	for counted, refusals := range map[bool]int{false: 1, true: 2} {
+		j := w.newJob(stepDelivery(counted, time.Hour), time.Now())
+		for range refusals {
+			same(t, "final too early", j.final, false)
+			w.extend([]extension{{job: j, asOverdue: j.overdue}})
+		}
+		same(t, "in its last minute", j.final && time.Until(j.ends) <= lastMinute, true)
+		same(t, "a late result is dropped", j.isWithdrawn(time.Now().Add(time.Hour)), false)
 	}
-	same(t, "the first order", order.next(), []string{"refund", "charge", "ship"})
-	deliver("charge", 0)
-	for range fairEvery - 2 {
-		same(t, "the usual order", order.next(), []string{"refund", "ship", "charge"})
-		deliver("ship", 1)
-		deliver("refund", 0)
-	}
-	same(t, "the 16th order", order.next(), []string{"charge", "refund", "ship"})
+}
+
+func TestTheCountedLeaseOfAStepIsExtendedWithin20Seconds(t *testing.T) {
+	w, now, plain := &worker{client: &Client{}, handling: t.Context()}, time.Now(), delivery("plain")
+	plain.Limited = true
+	soon := func(d *wire.Delivery) bool { return w.newJob(d, now).extendAt.Sub(now) <= 20*time.Second }
+	same(t, "extended soon", []bool{soon(stepDelivery(true, time.Hour)), soon(stepDelivery(false, time.Hour)), soon(plain)},
+		[]bool{true, false, false})
 }
 
 func TestMergedVerdictsAndExtensionsAreSmallAndStandAlone(t *testing.T) {

@@ -6739,20 +6739,21 @@ func (x *EnqueueResponse) GetResults() []*EnqueueResult {
 }
 
 type ReceiveRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RequestId     *RequestId             `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Namespace     string                 `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
-	Queue         string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
-	MaxMessages   uint32                 `protobuf:"varint,4,opt,name=max_messages,json=maxMessages,proto3" json:"max_messages,omitempty"`
-	MaxBytes      uint64                 `protobuf:"varint,5,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
-	Wait          *durationpb.Duration   `protobuf:"bytes,6,opt,name=wait,proto3" json:"wait,omitempty"`
-	Lease         *durationpb.Duration   `protobuf:"bytes,7,opt,name=lease,proto3" json:"lease,omitempty"`
-	Worker        string                 `protobuf:"bytes,8,opt,name=worker,proto3" json:"worker,omitempty"`
-	MoreQueues    []string               `protobuf:"bytes,9,rep,name=more_queues,json=moreQueues,proto3" json:"more_queues,omitempty"`
-	AutoAck       bool                   `protobuf:"varint,10,opt,name=auto_ack,json=autoAck,proto3" json:"auto_ack,omitempty"`
-	Fences        []*Fence               `protobuf:"bytes,15,rep,name=fences,proto3" json:"fences,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	RequestId       *RequestId             `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Namespace       string                 `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	Queue           string                 `protobuf:"bytes,3,opt,name=queue,proto3" json:"queue,omitempty"`
+	MaxMessages     uint32                 `protobuf:"varint,4,opt,name=max_messages,json=maxMessages,proto3" json:"max_messages,omitempty"`
+	MaxBytes        uint64                 `protobuf:"varint,5,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	Wait            *durationpb.Duration   `protobuf:"bytes,6,opt,name=wait,proto3" json:"wait,omitempty"`
+	Lease           *durationpb.Duration   `protobuf:"bytes,7,opt,name=lease,proto3" json:"lease,omitempty"`
+	Worker          string                 `protobuf:"bytes,8,opt,name=worker,proto3" json:"worker,omitempty"`
+	MoreQueues      []string               `protobuf:"bytes,9,rep,name=more_queues,json=moreQueues,proto3" json:"more_queues,omitempty"`
+	AutoAck         bool                   `protobuf:"varint,10,opt,name=auto_ack,json=autoAck,proto3" json:"auto_ack,omitempty"`
+	LaterStepsFirst bool                   `protobuf:"varint,11,opt,name=later_steps_first,json=laterStepsFirst,proto3" json:"later_steps_first,omitempty"`
+	Fences          []*Fence               `protobuf:"bytes,15,rep,name=fences,proto3" json:"fences,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ReceiveRequest) Reset() {
@@ -6851,6 +6852,13 @@ func (x *ReceiveRequest) GetMoreQueues() []string {
 func (x *ReceiveRequest) GetAutoAck() bool {
 	if x != nil {
 		return x.AutoAck
+	}
+	return false
+}
+
+func (x *ReceiveRequest) GetLaterStepsFirst() bool {
+	if x != nil {
+		return x.LaterStepsFirst
 	}
 	return false
 }
@@ -7398,7 +7406,6 @@ type SagaDelivery struct {
 	Skipped        *durationpb.Duration   `protobuf:"bytes,8,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	RepeatsUntil   *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=repeats_until,json=repeatsUntil,proto3" json:"repeats_until,omitempty"`
 	InputChecksum  uint32                 `protobuf:"fixed32,10,opt,name=input_checksum,json=inputChecksum,proto3" json:"input_checksum,omitempty"`
-	StepsBefore    uint32                 `protobuf:"varint,11,opt,name=steps_before,json=stepsBefore,proto3" json:"steps_before,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -7499,13 +7506,6 @@ func (x *SagaDelivery) GetRepeatsUntil() *timestamppb.Timestamp {
 func (x *SagaDelivery) GetInputChecksum() uint32 {
 	if x != nil {
 		return x.InputChecksum
-	}
-	return 0
-}
-
-func (x *SagaDelivery) GetStepsBefore() uint32 {
-	if x != nil {
-		return x.StepsBefore
 	}
 	return 0
 }
@@ -7687,6 +7687,7 @@ type Extension struct {
 	LeaseToken    []byte                 `protobuf:"bytes,1,opt,name=lease_token,json=leaseToken,proto3" json:"lease_token,omitempty"`
 	Lease         *durationpb.Duration   `protobuf:"bytes,2,opt,name=lease,proto3" json:"lease,omitempty"`
 	Progress      []byte                 `protobuf:"bytes,3,opt,name=progress,proto3" json:"progress,omitempty"`
+	Overdue       bool                   `protobuf:"varint,4,opt,name=overdue,proto3" json:"overdue,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7740,6 +7741,13 @@ func (x *Extension) GetProgress() []byte {
 		return x.Progress
 	}
 	return nil
+}
+
+func (x *Extension) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
 }
 
 type ExtendResponse struct {
@@ -11813,7 +11821,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fences\"\x8e\x01\n" +
 	"\x0fEnqueueResponse\x12;\n" +
 	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\x12>\n" +
-	"\aresults\x18\x02 \x03(\v2$.ticketrail.gosdk.wire.EnqueueResultR\aresults\"\xaf\x03\n" +
+	"\aresults\x18\x02 \x03(\v2$.ticketrail.gosdk.wire.EnqueueResultR\aresults\"\xdb\x03\n" +
 	"\x0eReceiveRequest\x12?\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x12\x1c\n" +
@@ -11827,7 +11835,8 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\vmore_queues\x18\t \x03(\tR\n" +
 	"moreQueues\x12\x19\n" +
 	"\bauto_ack\x18\n" +
-	" \x01(\bR\aautoAck\x124\n" +
+	" \x01(\bR\aautoAck\x12*\n" +
+	"\x11later_steps_first\x18\v \x01(\bR\x0flaterStepsFirst\x124\n" +
 	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fences\"\xf9\x01\n" +
 	"\x0fReceiveResponse\x12?\n" +
 	"\n" +
@@ -11891,7 +11900,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\bevent_id\x18\x02 \x01(\tR\aeventId\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1a\n" +
 	"\bsequence\x18\x04 \x01(\x04R\bsequence\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\bR\breplayed\"\xd7\x04\n" +
+	"\breplayed\x18\x05 \x01(\bR\breplayed\"\xb4\x04\n" +
 	"\fSagaDelivery\x122\n" +
 	"\x04saga\x18\x01 \x01(\v2\x1e.ticketrail.gosdk.wire.SagaKeyR\x04saga\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x12\n" +
@@ -11904,8 +11913,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\askipped\x18\b \x01(\v2\x19.google.protobuf.DurationR\askipped\x12?\n" +
 	"\rrepeats_until\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\frepeatsUntil\x12%\n" +
 	"\x0einput_checksum\x18\n" +
-	" \x01(\aR\rinputChecksum\x12!\n" +
-	"\fsteps_before\x18\v \x01(\rR\vstepsBefore\x1a:\n" +
+	" \x01(\aR\rinputChecksum\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xd1\x01\n" +
@@ -11923,12 +11931,13 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\n" +
 	"extensions\x18\x02 \x03(\v2 .ticketrail.gosdk.wire.ExtensionR\n" +
 	"extensions\x124\n" +
-	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fencesJ\x04\b\x03\x10\x04\"y\n" +
+	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fencesJ\x04\b\x03\x10\x04\"\x93\x01\n" +
 	"\tExtension\x12\x1f\n" +
 	"\vlease_token\x18\x01 \x01(\fR\n" +
 	"leaseToken\x12/\n" +
 	"\x05lease\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x05lease\x12\x1a\n" +
-	"\bprogress\x18\x03 \x01(\fR\bprogress\"\x8c\x01\n" +
+	"\bprogress\x18\x03 \x01(\fR\bprogress\x12\x18\n" +
+	"\aoverdue\x18\x04 \x01(\bR\aoverdue\"\x8c\x01\n" +
 	"\x0eExtendResponse\x12;\n" +
 	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\x12=\n" +
 	"\aresults\x18\x02 \x03(\v2#.ticketrail.gosdk.wire.ExtendResultR\aresults\"\x92\x01\n" +
