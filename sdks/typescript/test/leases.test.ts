@@ -5,7 +5,7 @@ import { execFile } from "node:child_process";
 import { test, type TestContext } from "node:test";
 import { promisify } from "node:util";
 
-import { create, toBinary } from "@bufbuild/protobuf";
+import { toBinary } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
 import { Client, MemoryInbox, Participant, PostgresInbox, progressOf, type Task } from "@ticketrail/client";
 
@@ -17,34 +17,57 @@ import { during, until } from "./support.js";
 const { receive, settle, extend } = wire.QueueService.method;
 const leaseRemaining = { seconds: 600n };
 
-type Flags = Partial<Pick<wire.Delivery, "limited" | "ownLimitsOnly" | "leaseCounted">>;
+type Flags = Partial<Pick<wire.Delivery, "limited" | "ownLimitsOnly" | "leaseCounted">> & {
+  saga?: { step: string };
+  leaseRemaining?: { seconds: bigint };
+};
+const STEP = { limited: true, saga: { step: "print" } };
 
-/** Delivers a message for each name. Its transcript has what it has accepted, and the client's warnings. */
-async function node(t: TestContext, messages: Record<string, Flags>, check?: (request: Buffer) => void) {
+interface Script {
+  /** Throws to refuse a whole request. */
+  check?: (request: Buffer) => void;
+  /** The reasons for which items are refused, by their lines in the transcript. */
+  refusals?: Record<string, string>;
+  /** How old the leases seem when they arrive. */
+  ageSeconds?: bigint;
+}
+
+/** Delivers a message for each name. Its transcript has the items that it has answered, and the client's warnings. */
+async function node(t: TestContext, messages: Record<string, Flags>, { check, refusals = {}, ageSeconds = 0n }: Script = {}) {
   const transcript: string[] = [];
   const left = Object.entries(messages).map(([name, flags]) => ({
+    leaseRemaining,
     ...flags,
     leaseToken: Buffer.from(name),
-    leaseRemaining,
     message: { body: Buffer.from("1") },
   }));
+  const refusalOf = (line: string) => {
+    transcript.push(line);
+    const reason = refusals[line];
+    return reason === undefined ? undefined : { case: "error" as const, value: { code: Code.FailedPrecondition, reason } };
+  };
   const { address } = await standIn(t, (router) => {
-    router.rpc(receive, ({ wait }, context) =>
-      left.length === 0 && wait?.seconds ? hang(context) : { deliveries: left.splice(0) },
-    );
+    router.rpc(receive, ({ queue, moreQueues, laterStepsFirst, wait }, context) => {
+      transcript.push(`receive from ${[queue, ...moreQueues].join()} ${laterStepsFirst ? "by step" : "in order"}`);
+      return left.length === 0 && wait?.seconds
+        ? hang(context)
+        : { deliveries: left.splice(0), waited: { seconds: -ageSeconds } };
+    });
     router.rpc(settle, (request) => {
       check?.(Buffer.from(toBinary(settle.input, request)));
-      for (const { leaseToken, verdict } of request.settlements) {
-        transcript.push(
-          `settled ${Buffer.from(leaseToken).toString()}: ${verdict.case === "retry" ? verdict.value.code : verdict.case}`,
-        );
-      }
-      return {};
+      const results = request.settlements.map(({ leaseToken, verdict }) => {
+        const what = verdict.case === "retry" ? verdict.value.code : verdict.case;
+        return { outcome: refusalOf(`settled ${Buffer.from(leaseToken).toString()}: ${what}`) };
+      });
+      return { results };
     });
     router.rpc(extend, (request) => {
       check?.(Buffer.from(toBinary(extend.input, request)));
-      transcript.push(...request.extensions.map(({ leaseToken }) => `extended ${Buffer.from(leaseToken).toString()}`));
-      return { results: request.extensions.map(() => ({ outcome: { case: "extended" as const, value: { leaseRemaining } } })) };
+      const extended = { case: "extended" as const, value: { leaseRemaining } };
+      const results = request.extensions.map(({ leaseToken, overdue }) => ({
+        outcome: refusalOf(`extended ${Buffer.from(leaseToken).toString()}${overdue ? " as overdue" : ""}`) ?? extended,
+      }));
+      return { results };
     });
   });
   const client = new Client({ env: {}, addresses: address, logger: { warn: (text) => transcript.push(text) } });
@@ -53,6 +76,7 @@ async function node(t: TestContext, messages: Record<string, Flags>, check?: (re
   const gate = new Promise<void>((resolve) => (proceed = resolve));
   return {
     address,
+    client,
     queue: client.queue("q"),
     gate,
     proceed,
@@ -70,6 +94,8 @@ test("a counted lease outlasts the timeout", async (t) => {
     async () => {
       await seen("settled rated: TIMEOUT");
       await seen("keeps its lease", 2);
+      await seen("as overdue", 2);
+      assert.equal(count("extended rated"), 0);
       assert.equal(count("settled "), 1);
       proceed();
       await seen("settled counted: TIMEOUT");
@@ -144,41 +170,69 @@ test("a held key rests a slot only if everything is down", () => {
   rests.setSkipping(true);
 });
 
-test("undos and later steps come first, and none starves", async (t) => {
-  const orders: string[] = [];
-  const { client } = await standIn(t, (router) => {
-    router.rpc(settle, () => ({}));
-    router.rpc(receive, ({ queue, moreQueues, wait }, context) => {
-      if (orders.length === 16) return wait?.seconds ? hang(context) : {};
-      const isFirst = orders.push([queue, ...moreQueues].join()) === 1;
-      const delivery = {
-        message: { queue: isFirst ? "charge" : "ship" },
-        saga: { stepsBefore: isFirst ? 0 : 1 },
-        leaseRemaining,
-      };
-      return create(receive.output, { deliveries: [delivery] });
-    });
-  });
+test("only a participant asks for later steps first", async (t) => {
+  const { client, queue, seen } = await node(t, {});
   const nothing = () => undefined;
   const participant = new Participant(client, new MemoryInbox())
+    .step("charge", nothing)
     .undo("refund", nothing)
-    .step("ship", nothing)
-    .step("charge", nothing);
+    .step("ship", nothing);
   await during(
     (signal) => participant.run({ signal }),
-    () => until("16 receives", () => orders.length === 16),
+    () => seen("receive from charge,refund,ship by step"),
   );
-  assert.deepEqual(orders, ["refund,charge,ship", ...Array<string>(14).fill("refund,ship,charge"), "refund,charge,ship"]);
+  await during(
+    (signal) => queue.work(nothing, { signal }),
+    () => seen("receive from q in order"),
+  );
+});
+
+test("a counted lease outlasts the refusal of its saga, and a late result releases it", async (t) => {
+  const step = { ...STEP, leaseRemaining: { seconds: 5n } };
+  const refused = ["extended counted", "extended rated", "extended old", "extended old as overdue"];
+  const refusals = Object.fromEntries(refused.map((line) => [line, "SAGA_CANCELLING"]));
+  const messages = { counted: step, rated: { ...step, leaseCounted: false }, old: step };
+  const { queue, gate, proceed, count, seen } = await node(t, messages, { refusals });
+  const tasks: Task[] = [];
+  await during(
+    (signal) => queue.work((_, task) => (tasks.push(task), gate), { signal }),
+    async () => {
+      await seen("as overdue", 2);
+      await until("the signals", () => tasks.filter(({ signal }) => signal.aborted).length === 3);
+      for (const task of tasks) progressOf(task).report(1);
+      await seen("extended counted as overdue", 2);
+      assert.deepEqual([count("settled "), count("rated as overdue")], [0, 0]);
+      proceed();
+      for (const line of ["counted: release", "rated: ack", "old: ack"]) await seen(`settled ${line}`);
+    },
+  );
+  assert.equal(count("settled counted: ack"), 0);
+});
+
+test("the counted lease of a step is extended after 20 s, and its result counts while the saga waits", async (t) => {
+  const refusals = { "extended timely": "STEP_OVERDUE", "extended late": "STEP_OVERDUE", "settled late: ack": "LEASE_LOST" };
+  const messages = { timely: STEP, late: STEP, rated: { ...STEP, leaseCounted: false }, plain: { limited: true } };
+  const { queue, gate, proceed, count, seen } = await node(t, messages, { refusals, ageSeconds: 20n });
+  await during(
+    (signal) => queue.work((_, task) => gate.then(() => task.signal.throwIfAborted()), { signal }),
+    async () => {
+      await seen("as overdue", 2);
+      proceed();
+      for (const line of ["timely: ack", "late: ack", "late: release"]) await seen(`settled ${line}`);
+    },
+  );
+  assert.deepEqual(["timely: release", "extended rated", "extended plain"].map(count), [0, 0, 0]);
 });
 
 test("merged verdicts and extensions are small, and stand alone", async (t) => {
   const good = Object.fromEntries(Array.from({ length: 300 }, (_, n) => [`good ${n}`, {}]));
   let [largest, isDiskLow] = [0, true];
-  const { queue, gate, proceed, seen } = await node(t, { refused: {}, ...good }, (request) => {
+  const check = (request: Buffer) => {
     largest = Math.max(largest, request.length);
     if (request.length > 128 << 10) throw new ConnectError("received message larger than max", Code.ResourceExhausted);
     if (isDiskLow && request.includes("refused")) throw refusal(Code.ResourceExhausted, "DISK_LOW");
-  });
+  };
+  const { queue, gate, proceed, seen } = await node(t, { refused: {}, ...good }, { check });
   const handler = (_: unknown, task: Task) => {
     progressOf(task).report(new Uint8Array(1 << 10));
     return gate.then(() => new Uint8Array(8 << 10));

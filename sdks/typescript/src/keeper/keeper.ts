@@ -11,7 +11,6 @@ import type { WorkerState } from "../worker/task.js";
 import type { Failure, Verdict } from "../worker/verdict.js";
 import { deliveredOf } from "./delivered.js";
 import { Leases, type Lease } from "./leases.js";
-import { QueueOrder } from "./order.js";
 import { Overdue } from "./overdue.js";
 import { Rests, type Resting } from "./rests.js";
 import { QUIET_MS, REPORT_EVERY_MS, Settler } from "./settler.js";
@@ -30,10 +29,9 @@ interface Held extends Lease, Resting {
   readonly serial: number;
   readonly name: string;
   readonly origin: Origin;
-  /** The queue's limits count leases, so the slot stays taken until the settlement. */
+  /** The queue has limits, so the slot stays taken until the settlement. */
   readonly isLimited: boolean;
-  readonly isCounted: boolean;
-  /** Returns true if its handler has not begun, which it then never does. */
+  /** Keeps its handler from beginning. Returns false if it is too late for that. */
   readonly claim: () => boolean;
   /** Replaces the result of a handler that has kept its lease past the timeout. */
   late?: Failure;
@@ -53,7 +51,6 @@ export class Keeper {
   readonly #held = new Map<number, Held>();
   readonly #waiters = new Set<() => void>();
   readonly #rests = new Rests(() => this.#wake());
-  readonly #order: QueueOrder;
   /** How many more handlers can get a connection. */
   #room: number;
   #batches = 0;
@@ -75,7 +72,6 @@ export class Keeper {
     this.#start = start;
     this.#free = start.concurrency;
     this.#room = start.needsRoom ? 0 : Infinity;
-    this.#order = new QueueOrder(start.queues, start.undoQueues);
     const allHung = () => {
       this.#isHung = true;
       this.#stop();
@@ -125,8 +121,8 @@ export class Keeper {
     for (;;) {
       while (!signal.aborted && this.#startable() <= 0) await this.#until(() => signal.aborted || this.#startable() > 0);
       if (signal.aborted) return undefined;
-      const [ticket, queues, count, askedAt] = [new Ticket(), this.#order.next(), this.#startable(), now()];
-      const receive = (options: Options) => this.#receive(ticket, queues, count, options);
+      const [ticket, count, askedAt] = [new Ticket(), this.#startable(), now()];
+      const receive = (options: Options) => this.#receive(ticket, count, options);
       try {
         if (await receive({ signal, waitMs: RECEIVE_WAIT_MS, timeoutMs: 60_000, onRetry })) continue;
       } catch (error) {
@@ -147,11 +143,11 @@ export class Keeper {
   }
 
   /** Returns the number of deliveries. */
-  #receive(ticket: Ticket, queues: string[], maxMessages: number, options: Options): Promise<number> {
-    const { leaseMs, name } = this.#start;
+  #receive(ticket: Ticket, maxMessages: number, options: Options): Promise<number> {
+    const { queues, laterStepsFirst, leaseMs, name } = this.#start;
     const [queue, ...moreQueues] = queues;
     const { namespace } = this.#rpc.settings;
-    const request = { namespace, queue, moreQueues, maxMessages, lease: toDuration(leaseMs), worker: name };
+    const request = { namespace, queue, moreQueues, laterStepsFirst, maxMessages, lease: toDuration(leaseMs), worker: name };
     return this.#rpc.call(
       {
         method: QueueService.method.receive,
@@ -179,7 +175,6 @@ export class Keeper {
     const batch = [];
     const claims = new Int32Array(new SharedArrayBuffer(deliveries.length * Int32Array.BYTES_PER_ELEMENT));
     for (const [index, delivery] of deliveries.entries()) {
-      this.#order.note(delivery);
       const delivered = deliveredOf(delivery, ++this.#serial);
       const { serial, hasDependency, isCounted, sagaTimes, task } = delivered;
       const held: Held = {
@@ -190,6 +185,7 @@ export class Keeper {
         token: delivery.leaseToken.slice(),
         isLimited: delivery.limited,
         isCounted,
+        hasSaga: delivery.saga !== undefined,
         claim: claim.bind(undefined, claims, index),
         holdsKey: delivery.holdsKey,
         mayRest: !hasDependency && !sagaTimes?.skipped,
@@ -197,9 +193,11 @@ export class Keeper {
         hasSlot: true,
         state: "open",
         endsAt: 0,
-        thirdMs: 0,
+        intervalMs: 0,
         dueAt: 0,
         isOver: false,
+        isOverdue: false,
+        withdrawnAt: Infinity,
       };
       this.#held.set(serial, held);
       this.#free--;
@@ -231,6 +229,9 @@ export class Keeper {
 
   #onTimeout(held: Held, ms: number, failure: Failure): void {
     if (held.isCounted) {
+      this.#leases.markOverdue(held);
+      // A stop counts no failure.
+      if (this.#hasDrained) return;
       held.late = failure;
       const warning = logLine(held.origin, "is still running after its timeout, and keeps its lease until its handler returns");
       held.limit = setTimeout(() => this.#warn(warning), GRACE_MS);
@@ -272,7 +273,7 @@ export class Keeper {
 
   #limit([serial, ms, failure]: Limit): void {
     const held = this.#held.get(serial);
-    if (held?.state !== "open" || held.late || this.#hasDrained) return;
+    if (held?.state !== "open" || held.late) return;
     clearTimeout(held.limit);
     held.limit = setTimeout(() => this.#onTimeout(held, ms, failure), ms);
   }
@@ -283,7 +284,7 @@ export class Keeper {
     held.hasReturned = true;
     this.#running--;
     this.#overdue.delete(serial);
-    const verdict = held.late ?? result;
+    const verdict = held.withdrawnAt <= now() ? RELEASE : (held.late ?? result);
     this.#rests.note(held, verdict.kind);
     this.#settle(held, verdict);
     this.#releaseIfDone(held);
@@ -295,8 +296,14 @@ export class Keeper {
     clearTimeout(held.limit);
     held.state = "settling";
     this.#settling++;
+    this.#send(held, verdict);
+  }
+
+  #send(held: Held, verdict: Verdict): void {
     const done = (refused?: string) => {
       if (refused !== undefined && verdict.kind !== "release") this.#warn(`${held.name} was not settled: ${refused}`);
+      // The ack came too late for its saga, but the lease still takes a slot of its limit.
+      if (refused !== undefined && verdict.kind === "ack" && held.isOverdue) return this.#send(held, RELEASE);
       this.#settling--;
       this.#settled(held);
     };
@@ -347,8 +354,6 @@ export class Keeper {
     this.#hasDrained = true;
     for (const held of this.#held.values()) {
       if (!held.isCounted || held.claim()) this.#settle(held, RELEASE);
-      // A stop counts no failure.
-      else if (!held.late) clearTimeout(held.limit);
     }
     return ends;
   }

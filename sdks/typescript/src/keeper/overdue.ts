@@ -6,7 +6,7 @@ const HUNG_AFTER_MIN_MS = 5_000;
 
 /** The deliveries whose handlers are past their timeout. */
 export class Overdue {
-  /** Those with a counted lease have a timer. */
+  /** By serial. One with a counted lease has a timer, which fires when it counts as hung. */
   readonly #all = new Map<number, NodeJS.Timeout | undefined>();
   readonly #hungCounted = new Set<number>();
   #allHungTimer: NodeJS.Timeout | undefined;
@@ -16,7 +16,7 @@ export class Overdue {
     private readonly events: { stalled(): void; allHung(): void },
   ) {}
 
-  /** A single counted lease may be all that its limit allows. */
+  /** One hung handler with a counted lease is enough, because its limit may allow no other. */
   get isStalled(): boolean {
     return this.#all.size >= this.concurrency || this.#hungCounted.size > 0;
   }

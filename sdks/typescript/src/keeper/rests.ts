@@ -1,10 +1,10 @@
 import type { Verdict } from "../worker/verdict.js";
 
 const REST_MS = 1_000;
-/** From this many unavailable results in a row, more is down than a few keys. */
+/** After this many unavailable results in a row, the whole dependency is taken to be down, and not just a few keys. */
 const ALL_DOWN_FROM = 20;
 
-/** What a delivery says about the rest of its slot. */
+/** What decides whether a delivery's slot rests. */
 export interface Resting {
   /** False if a breaker slows the worker down, or a test server skips time. */
   readonly mayRest: boolean;
@@ -24,7 +24,7 @@ export class Rests {
     return this.#timers.size;
   }
 
-  /** Hears of each handler's result. */
+  /** Counts a handler's result, and lets a slot rest if that calls for it. */
   note({ mayRest, holdsKey }: Resting, kind: Verdict["kind"]): void {
     if (kind === "release") return;
     this.#inARow = kind === "unavailable" ? this.#inARow + 1 : 0;

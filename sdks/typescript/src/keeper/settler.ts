@@ -11,7 +11,7 @@ import { logLine, type Origin } from "../worker/origin.js";
 import { TaskError } from "../worker/task.js";
 import { afterWork, failureOf, type Verdict } from "../worker/verdict.js";
 
-/** Trouble is reported once it has lasted this long, and then once in a while. */
+/** Failing receives or settlements are logged once they have lasted this long, and then every `REPORT_EVERY_MS`. */
 export const QUIET_MS = 3_000;
 export const REPORT_EVERY_MS = 30_000;
 /** With two, one batch fills while the other is committed. */

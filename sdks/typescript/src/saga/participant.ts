@@ -122,10 +122,9 @@ export class Participant<Db = never> {
   }
 
   #source(): Source {
-    const queues = [...this.#queues.keys()];
     return {
-      queues,
-      undoQueues: queues.filter((queue) => !this.#queues.get(queue)?.step),
+      queues: [...this.#queues.keys()],
+      laterStepsFirst: true,
       connections: [...this.#transactions].find((inbox) => inbox !== undefined)?.connections,
       needsConnection: ({ queue, saga }) => this.#inTransaction[saga?.undo ? "undo" : "step"].has(queue),
     };

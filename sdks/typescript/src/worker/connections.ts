@@ -2,14 +2,14 @@ const ofPools = new WeakMap<object, Connections>();
 
 /** The part of a pool that handlers may hold: all but one connection, which stays for the rest of the application. */
 export class Connections {
-  /** Each is called when a connection becomes free. */
+  /** A callback for each worker of the pool, called when a connection becomes free. */
   readonly workers = new Set<() => void>();
   readonly #holding = new Set<object>();
   readonly #waiting = new Map<object, () => void>();
 
   private constructor(private readonly limit: number) {}
 
-  /** The same for all inboxes of a pool; `undefined` if it does not show its size as that of `pg` does. */
+  /** The same for all inboxes of a pool; `undefined` if the pool has no size in `options.max`, where `pg` keeps it. */
   static of(pool: object): Connections | undefined {
     const size = Number((pool as { options?: { max?: unknown } }).options?.max);
     if (size >= 1 && !ofPools.has(pool)) ofPools.set(pool, new Connections(Math.max(size - 1, 1)));
@@ -36,7 +36,7 @@ export class Connections {
     this.#waiting.delete(job);
   }
 
-  /** Ends the job's hold, or its wait. */
+  /** Passes the job's connection on to the next job, or ends its wait for one. */
   giveBack(job: object): void {
     if (!this.#holding.delete(job)) return this.giveUp(job);
     this.#admit();

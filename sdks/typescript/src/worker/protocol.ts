@@ -13,9 +13,9 @@ export const FLUSH_MS = 5_000;
 export interface Start {
   port: MessagePort;
   queues: string[];
-  /** Those of them that have only undos. */
-  undoQueues: string[];
-  /** Whether each receive waits to hear of the room in a pool. */
+  /** Whether the server is to prefer undos and later steps. */
+  laterStepsFirst: boolean;
+  /** Whether handlers need connections of a pool. After each batch, the keeper then waits for a `room` message. */
   needsRoom: boolean;
   concurrency: number;
   leaseMs: number | undefined;
@@ -49,7 +49,7 @@ export interface Delivered {
   /** Identifies the delivery between the two halves. */
   serial: number;
   hasDependency: boolean;
-  /** A limit counts its lease, so that lasts as long as the handler runs. */
+  /** A limit counts its lease, which is therefore kept for as long as the handler runs. */
   isCounted: boolean;
   enqueuedAtMs: number;
   /** It differs from `enqueuedAtMs` once the message has been a dead letter. */
@@ -72,7 +72,7 @@ export type ToKeeper =
   | { type: "limits"; limits: Limit[] }
   /** A handler has reported this. */
   | { type: "progress"; serial: number; progress: Uint8Array }
-  /** The pool has connections for so many more messages, after this number of batches. */
+  /** The pool has connections for `room` more messages. That is stale if the keeper has delivered more than `batches` by now. */
   | { type: "room"; room: number; batches: number }
   /** The answer to a ping: the event loop runs. */
   | { type: "pong" }

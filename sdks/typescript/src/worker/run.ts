@@ -25,17 +25,17 @@ const RELEASE: Verdict = { kind: "release" };
 /** Where a worker's messages come from, and what their handlers need. */
 export interface Source {
   queues: string[];
-  /** Those of them that have only undos. */
-  undoQueues?: string[];
-  /** Those of the pool in whose transactions handlers run. */
+  /** Whether the server is to prefer undos and later steps. */
+  laterStepsFirst?: boolean;
+  /** The connections of the inbox's pool, if handlers run in its transactions. */
   connections?: Connections | undefined;
-  /** Default: each message needs one. */
+  /** Whether this message's handler holds a connection. By default, each does. */
   needsConnection?: (task: Task) => boolean;
 }
 
 /** Works on its queues until the signal is aborted, the server refuses, or all handlers hang. */
 export async function runWorker(core: Core, source: Source, options: WorkerOptions, work: Work): Promise<void> {
-  const { queues, undoQueues = [] } = source;
+  const { queues, laterStepsFirst = false } = source;
   const { signal, name = `${hostname()}:${process.pid}` } = options;
   const concurrency = wholeInRange("concurrency", options.concurrency, 1, 5_000) ?? 8;
   const leaseMs = inRange("leaseMs", options.leaseMs, 1_000, 12 * 3_600_000);
@@ -70,7 +70,7 @@ export async function runWorker(core: Core, source: Source, options: WorkerOptio
         });
         const needsRoom = source.connections !== undefined;
         leaveThread = core.startKeeper(
-          { port: port2, queues, undoQueues, needsRoom, concurrency, leaseMs, drainMs, name },
+          { port: port2, queues, laterStepsFirst, needsRoom, concurrency, leaseMs, drainMs, name },
           reject,
         );
       },
