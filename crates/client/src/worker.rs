@@ -11,7 +11,6 @@ mod handler;
 mod health;
 mod job;
 mod lease;
-mod order;
 mod phase;
 mod prefetch;
 mod receiver;
@@ -36,6 +35,7 @@ pub use self::health::WorkerState;
 use self::health::{Health, Listener};
 use self::job::{Ended, Options};
 use self::phase::{Phase, advance, reached};
+pub(crate) use self::slots::Connections;
 use crate::message::Message;
 use crate::outage::Report;
 use crate::saga::SagaDelivery;
@@ -270,9 +270,9 @@ impl Worked {
 pub struct Worker {
     queue: Queue,
     also: Vec<String>,
-    /// A participant's queues that have only undos. `None`: it is a plain worker.
-    pub(crate) undo_queues: Option<Vec<String>>,
+    later_steps_first: bool,
     concurrency: usize,
+    connections: Option<Connections>,
     prefetch: Option<usize>,
     lease: Option<Duration>,
     stop_when_lost: bool,
@@ -280,6 +280,7 @@ pub struct Worker {
     name: Option<String>,
     drain: Duration,
     grace: Duration,
+    outlasts_hangs: bool,
     report: Report,
     warnings: Report,
     listener: Option<Listener>,
@@ -291,8 +292,9 @@ impl Worker {
         Self {
             queue: queue.clone(),
             also: Vec::new(),
-            undo_queues: None,
+            later_steps_first: false,
             concurrency: 8,
+            connections: None,
             prefetch: None,
             lease: None,
             stop_when_lost: false,
@@ -300,6 +302,7 @@ impl Worker {
             name: None,
             drain: DRAIN,
             grace: Duration::ZERO,
+            outlasts_hangs: false,
             report: Report::default(),
             warnings: Report::new(|_| {}),
             listener: None,
@@ -312,15 +315,23 @@ impl Worker {
         self
     }
 
+    /// Finishes sagas before beginning new ones, whatever the order of the queues: undos come first, then later steps. No queue
+    /// starves. A [participant](crate::saga::Participant) always does this. It has no effect on a cluster before format 12.
+    pub fn later_steps_first(mut self) -> Self {
+        self.later_steps_first = true;
+        self
+    }
+
     /// The maximum number of handlers at one time, 1 to 5,000. Default 8.
     pub fn concurrency(mut self, handlers: usize) -> Self {
         self.concurrency = handlers.clamp(1, 5_000);
         self
     }
 
-    /// Runs no more handlers than this, because each needs one of so many connections.
-    pub(crate) fn at_most(self, connections: usize) -> Self {
-        let handlers = self.concurrency.min(connections);
+    /// Says that each handler needs one of these connections, which other workers may use too.
+    pub(crate) fn needing(mut self, connections: Connections) -> Self {
+        let handlers = self.concurrency.min(connections.count);
+        self.connections = Some(connections);
         self.concurrency(handlers)
     }
 
@@ -354,8 +365,17 @@ impl Worker {
     ///
     /// If a `max_leased` of the queue, the key or a dependency counts the lease, it is kept until such a handler yields, and until
     /// the work of [`TaskContext::run_to_end`] has ended. That also holds after the worker has ended, while the process lives.
+    /// A runtime that is dropped waits for a handler that blocks, and then for the settlement of its message.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
+        self
+    }
+
+    /// For work that a restart would not end, such as a request to a slow service in [`TaskContext::run_to_end`]. While all
+    /// handlers hang, the worker is stalled, but does not end. When it is asked to stop, overdue work has the drain time too. Then
+    /// all work is dropped and its messages are settled, even if a `max_leased` counts their leases.
+    pub fn outlast_hangs(mut self) -> Self {
+        self.outlasts_hangs = true;
         self
     }
 
@@ -477,8 +497,9 @@ impl Worker {
         let Self {
             queue,
             also,
-            undo_queues,
+            later_steps_first,
             concurrency,
+            connections,
             prefetch,
             lease,
             stop_when_lost,
@@ -486,6 +507,7 @@ impl Worker {
             name,
             drain,
             grace,
+            outlasts_hangs,
             report,
             warnings,
             listener,
@@ -497,16 +519,17 @@ impl Worker {
                 namespace: client.namespace().to_owned(),
                 queue: queue.name().to_owned(),
                 more_queues: also,
+                later_steps_first,
                 lease: lease.map(wire::to_duration),
                 worker: name.unwrap_or_else(wire::this_process),
                 fences: client.fences(),
                 ..Default::default()
             },
-            undo_queues,
             concurrency,
+            connections,
             prefetch: prefetch.unwrap_or(usize::MAX).clamp(concurrency, 2 * concurrency),
             drain,
-            options: Options { lease, stop_when_lost, timeout, grace },
+            options: Options { lease, stop_when_lost, timeout, grace, outlasts_hangs },
             report,
             warnings,
             health: Health::new(concurrency, listener),

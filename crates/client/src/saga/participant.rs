@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 
 use super::call::{Ask, Call, Handling};
 use super::{Inbox, contract};
+use crate::worker::Connections;
 use crate::{Client, Error, Output, Task, TaskContext, TaskError, Worked, Worker, retry};
 
 /// How long a call may take by default.
@@ -83,8 +84,8 @@ pub struct Participant<I> {
     queues: Vec<String>,
     handlers: BTreeMap<Place, Handler<I>>,
     worker: Box<dyn FnOnce(Worker) -> Worker + Send>,
-    /// For the handlers that run in a transaction: how many connections the inbox has.
-    pub(super) connections: BTreeMap<Place, usize>,
+    /// For the handlers that run in a transaction: the connections of the inbox.
+    pub(super) connections: BTreeMap<Place, Connections>,
     pub(super) shared: Shared<I>,
 }
 
@@ -263,11 +264,9 @@ impl<I: Inbox> Participant<I> {
         }
         let receiving = more.iter().fold(client.queue(first).worker(), |worker, queue| worker.also(queue));
         // A step that waits here would come before an undo that is due.
-        let mut receiving = worker(receiving.prefetch(0));
-        let has_no_step = |queue: &&String| !handlers.contains_key(&((*queue).clone(), false));
-        receiving.undo_queues = Some(queues.iter().filter(has_no_step).cloned().collect());
+        let mut receiving = worker(receiving.prefetch(0).later_steps_first());
         if connections.len() == handlers.len() {
-            receiving = connections.into_values().fold(receiving, Worker::at_most);
+            receiving = connections.into_values().fold(receiving, Worker::needing);
         }
         let inbox = Arc::clone(&shared.inbox);
         let handler = move |task: Task, context: TaskContext| {

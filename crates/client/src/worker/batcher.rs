@@ -22,7 +22,7 @@ const BATCH: usize = 1_000;
 const IN_FLIGHT: usize = 4;
 /// The least time for the answer to an extension.
 const PATIENCE_LEAST: Duration = Duration::from_secs(1);
-/// The refusals of a whole request that one item can cause.
+/// A single bad item can make the server refuse its whole request for one of these reasons.
 const OF_ONE_ITEM: &[Reason] = &[Reason::Invalid, Reason::PermissionDenied, Reason::Upgrading, Reason::DiskLow];
 
 /// The result of each item of a request.
@@ -119,7 +119,7 @@ async fn gather<T: Item>(client: Client, mut waiting: mpsc::Receiver<Asked<T>>) 
     let places = Arc::new(Semaphore::new(IN_FLIGHT));
     while !list.is_empty() || waiting.recv_many(&mut list, BATCH).await > 0 {
         while requests.try_join_next().is_some() {}
-        // Nobody closes the semaphore.
+        // This cannot fail, because the semaphore is never closed.
         let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
         // Handlers tend to end together.
         tokio::task::yield_now().await;

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::TaskError;
 use crate::saga::SagaTimes;
-use crate::{Delivery, Report};
+use crate::{Delivery, Report, retry};
 
 /// The maximum size of a progress, in bytes.
 const PROGRESS: usize = 1 << 10;
@@ -26,6 +26,10 @@ pub struct TaskContext(watch::Sender<State>);
 struct State {
     must_stop: bool,
     is_counted: bool,
+    /// Whether the extensions of the lease say `overdue`.
+    is_overdue: bool,
+    /// Whether the saga has withdrawn the step. The handler's time is over at `lease_ends`, but the lease goes on.
+    is_withdrawn: bool,
     /// The futures of [`TaskContext::run_to_end`] that have not ended.
     unfinished: usize,
     /// Whether the worker is done with the message, or the runtime has dropped such a future.
@@ -111,7 +115,8 @@ impl TaskContext {
         }
     }
 
-    /// When the lease ends if it is not extended any more. Once it is lost, this is in the past.
+    /// When the lease ends if it is not extended any more. Once it is lost, this is in the past. It no longer advances once a
+    /// saga has withdrawn the step.
     pub fn lease_ends(&self) -> Instant {
         self.0.borrow().lease_ends
     }
@@ -210,6 +215,8 @@ impl TaskContext {
         Self(watch::Sender::new(State {
             must_stop: false,
             is_counted: delivery.is_counted,
+            is_overdue: false,
+            is_withdrawn: false,
             unfinished: 0,
             is_over: false,
             lease_ends: delivery.lease_ends(),
@@ -226,6 +233,36 @@ impl TaskContext {
 
     pub(super) fn request_stop(&self) {
         self.0.send_modify(|state| state.must_stop = true);
+    }
+
+    /// Marks the work as overdue, if its lease is counted.
+    pub(super) fn set_overdue(&self) {
+        self.0.send_modify(|state| state.is_overdue = state.is_counted);
+    }
+
+    pub(super) fn is_overdue(&self) -> bool {
+        self.0.borrow().is_overdue
+    }
+
+    pub(super) async fn until_overdue(&self) {
+        // This cannot fail: `self` has the sender.
+        let _ = self.0.subscribe().wait_for(|state| state.is_overdue).await;
+    }
+
+    pub(super) fn withdraw(&self) {
+        self.0.send_modify(|state| state.is_withdrawn = true);
+    }
+
+    /// Whether the saga has gone on without this step.
+    pub(super) fn is_abandoned(&self) -> bool {
+        let state = self.0.borrow();
+        state.is_withdrawn && state.lease_ends <= retry::now()
+    }
+
+    pub(super) async fn until_abandoned(&self) {
+        // This cannot fail: `self` has the sender.
+        let _ = self.0.subscribe().wait_for(|state| state.is_withdrawn).await;
+        tokio::time::sleep(self.lease_ends().saturating_duration_since(retry::now())).await;
     }
 
     /// Whether a future of [`TaskContext::run_to_end`] still runs.

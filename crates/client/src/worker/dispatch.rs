@@ -13,11 +13,10 @@ use super::batcher::Batcher;
 use super::handler::Start;
 use super::health::{Health, WorkerState};
 use super::job::{self, Ended, Options, Shared};
-use super::order::Order;
 use super::phase::{Phase, advance, reached};
 use super::prefetch::Prefetch;
 use super::receiver::Receiver;
-use super::slots::Slots;
+use super::slots::{Connections, Slots};
 use super::thread::Owned;
 use crate::outage::Report;
 use crate::{Client, Delivery, Error};
@@ -29,8 +28,8 @@ const HUNG_AFTER_MIN: Duration = Duration::from_secs(5);
 /// All that a worker's thread needs, except for its client.
 pub(super) struct Dispatch {
     pub(super) request: v1::ReceiveRequest,
-    pub(super) undo_queues: Option<Vec<String>>,
     pub(super) concurrency: usize,
+    pub(super) connections: Option<Connections>,
     pub(super) prefetch: usize,
     pub(super) drain: Duration,
     pub(super) options: Options,
@@ -46,8 +45,8 @@ impl Dispatch {
     pub(super) async fn run(self, client: Client) -> (Result<Worked, Error>, JoinSet<Ended>) {
         let Self {
             request,
-            undo_queues,
             concurrency,
+            connections,
             prefetch,
             drain,
             options,
@@ -59,8 +58,7 @@ impl Dispatch {
         } = self;
         let _draining = Owned(tokio::spawn(cut_after(drain, phase.clone())));
         let prefetch = Prefetch::new(prefetch, concurrency);
-        let slots = Arc::new(Slots::new(concurrency, client.first_address()));
-        let order = undo_queues.map(|undo_queues| Order::new(&request, &undo_queues));
+        let slots = Arc::new(Slots::new(concurrency, connections, client.first_address()));
         let shared = Arc::new(Shared {
             options,
             start,
@@ -73,8 +71,7 @@ impl Dispatch {
             receives: watch::Sender::new(true),
             lingering: watch::Sender::new(0),
         });
-        let mut receiver =
-            Receiver::new(client, request, order, Arc::clone(&prefetch), slots, report, Arc::clone(&health));
+        let mut receiver = Receiver::new(client, request, Arc::clone(&prefetch), slots, report, Arc::clone(&health));
         let (mut jobs, mut worked, mut phases) = (JoinSet::new(), Worked::default(), phase.subscribe());
         let take_on = |jobs: &mut JoinSet<Ended>, deliveries: Vec<Delivery>| {
             for delivery in deliveries {
@@ -86,7 +83,7 @@ impl Dispatch {
         let refused = loop {
             let next = tokio::select! {
                 biased;
-                error = &mut hung => Err(error),
+                error = &mut hung, if !options.outlasts_hangs => Err(error),
                 next = receiver.next(&mut phases) => next,
             };
             match next {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ticketrail_proto::v1;
-use tokio::sync::{SemaphorePermit, watch};
+use tokio::sync::watch;
 
 use super::batcher::Batcher;
 use super::dispatch::hung_after;
@@ -15,7 +15,7 @@ use super::health::{Blockage, Health};
 use super::lease::{Lease, Lost};
 use super::phase::{Phase, reached};
 use super::prefetch::Place;
-use super::slots::Slots;
+use super::slots::{Slot, Slots};
 use super::thread::ended_early;
 use super::{OUTPUT, Output, Task, TaskContext, TaskError, failure};
 use crate::error::{Error, Reason};
@@ -53,13 +53,15 @@ pub(super) struct Options {
     pub(super) timeout: Option<Duration>,
     /// How long a handler may go on after it is asked to stop.
     pub(super) grace: Duration,
+    /// See [`Worker::outlast_hangs`](super::Worker::outlast_hangs).
+    pub(super) outlasts_hangs: bool,
 }
 
 /// Why a handler gave no result that counts.
 enum Interruption {
     /// It has taken too long, and its message is settled with this.
     Overdue(TaskError),
-    /// The worker stopped before it began, or the drain time is over.
+    /// The worker stopped before it began, the drain time is over, or its saga has gone on without it.
     Cut,
     /// The runtime has not begun it in time.
     NotBegun,
@@ -111,7 +113,7 @@ impl Drop for Job<'_> {
 
 impl<'a> Job<'a> {
     async fn run(mut self, mut place: Place) -> Ended {
-        let _slot = match self.slot().await {
+        let mut slot = match self.slot().await {
             Ok(Some(slot)) => slot,
             Ok(None) => return self.release().await,
             Err(lost) => {
@@ -124,6 +126,11 @@ impl<'a> Job<'a> {
             Task { message: message.clone(), receive_count: *receive_count, failures: *failures, saga: saga.clone() };
         let mut handler = (self.shared.start)(task, self.context.clone());
         let mut attended = self.attend(&mut handler).await;
+        slot.free_connection();
+        // A participant has a timeout of its own.
+        if matches!(&attended, Ok(Err(TaskError::Retry { code, .. })) if code == "TIMEOUT") && self.context.has_work() {
+            self.context.set_overdue();
+        }
         let may_run = !matches!(attended, Err(Interruption::NotBegun | Interruption::Lost));
         let mut is_overdue = matches!(attended, Err(Interruption::Overdue(_)));
         if self.delivery.is_counted && may_run && (!handler.has_ended() || self.context.has_work())
@@ -132,6 +139,8 @@ impl<'a> Job<'a> {
         {
             warn(&self.delivery, &lost);
             (attended, is_overdue) = (Err(Interruption::Lost), true);
+        } else if may_run && self.context.is_abandoned() {
+            attended = Err(Interruption::Cut);
         }
         let shared = self.shared;
         let error = match &attended {
@@ -165,9 +174,9 @@ impl<'a> Job<'a> {
         ended
     }
 
-    /// Keeps the lease until a slot is free. `None`: the worker stops, pauses, or is stalled.
-    async fn slot(&mut self) -> Result<Option<SemaphorePermit<'a>>, Lost> {
-        let Self { shared, lease, phases, .. } = self;
+    /// Keeps the lease until a slot is free. `None`: the worker stops, pauses or is stalled, or the saga has gone on.
+    async fn slot(&mut self) -> Result<Option<Slot<'a>>, Lost> {
+        let Self { shared, lease, context, phases, .. } = self;
         let waiting = async {
             let slot = tokio::select! {
                 biased;
@@ -179,7 +188,8 @@ impl<'a> Job<'a> {
         tokio::select! {
             biased;
             () = reached(phases, Phase::Draining) => Ok(None),
-            slot = waiting => slot,
+            slot = waiting => slot.map(|slot| slot.filter(|_| !context.is_abandoned())),
+            () = context.until_abandoned() => Ok(None),
             () = shared.health.until_stalled(true) => Ok(None),
         }
     }
@@ -201,10 +211,14 @@ impl<'a> Job<'a> {
         let mut why = tokio::select! {
             biased;
             handled = handler.ended() => return handled.ok_or(Interruption::Cut),
-            timeout = overdue => Interruption::Overdue(too_slow(timeout, delivery.has_dependency())),
+            timeout = overdue => {
+                context.set_overdue();
+                Interruption::Overdue(too_slow(timeout, delivery.has_dependency()))
+            }
             () = withdrawn => return Err(Interruption::NotBegun),
             () = reached(phases, Phase::Cut) => Interruption::Cut,
             () = &mut lost => Interruption::Lost,
+            () = context.until_abandoned(), if delivery.is_counted => Interruption::Cut,
         };
         let mut ending = pin!(stop(handler, context, grace));
         loop {
@@ -222,7 +236,8 @@ impl<'a> Job<'a> {
 
     /// Keeps a counted lease until the work has really ended. To settle would let more work run than the limit allows.
     async fn linger(&mut self, handler: &mut Running) -> Result<(), Lost> {
-        let Self { shared, delivery, lease, context, .. } = self;
+        let Self { shared, delivery, lease, context, phases, .. } = self;
+        let ends_with_drain = shared.options.outlasts_hangs;
         // A handler that blocks has had that time already.
         let patience = if handler.has_ended() { DROPPING } else { Duration::ZERO };
         let ending = async {
@@ -233,6 +248,10 @@ impl<'a> Job<'a> {
             tokio::select! {
                 biased;
                 kept = ending => kept,
+                () = reached(phases, Phase::Cut), if ends_with_drain => {
+                    context.drop_work();
+                    Ok(())
+                }
                 lost = lease.keep() => Err(lost),
             }
         });
@@ -243,7 +262,7 @@ impl<'a> Job<'a> {
         tracing::warn!(queue = delivery.message.queue, message_id = id, "a handler was told to stop, but {text}");
         shared.warnings.say(&format!("{id}: {text}"));
         let _blocked = shared.health.block(Blockage::Overdue);
-        shared.lingering.send_modify(|jobs| *jobs += 1);
+        shared.lingering.send_modify(|jobs| *jobs += usize::from(!ends_with_drain));
         let kept =
             match tokio::time::timeout(hung_after(shared.options.timeout.unwrap_or_default()), &mut keeping).await {
                 Ok(kept) => kept,
@@ -252,7 +271,7 @@ impl<'a> Job<'a> {
                     keeping.await
                 }
             };
-        shared.lingering.send_modify(|jobs| *jobs -= 1);
+        shared.lingering.send_modify(|jobs| *jobs -= usize::from(!ends_with_drain));
         kept
     }
 
@@ -356,7 +375,8 @@ impl<'a> Job<'a> {
                 Err(Error::Refused(refusal)) if refusal.is_too_large_for_proxy() => {
                     self.fail_after_work("OUTPUT", refusal.text).await
                 }
-                acked => settled(Ended::Acked, acked, self),
+                Err(error) => self.not_acked(error).await,
+                Ok(_) => Ended::Acked,
             },
             Some(Ok(parts)) => {
                 let commit = Commit::of_parts(self.delivery.client().clone(), parts).settle(ack);
@@ -365,6 +385,14 @@ impl<'a> Job<'a> {
             }
             Some(Err(wrong)) => self.fail_after_work("COMMIT", wrong).await,
         }
+    }
+
+    /// Reports a failed ack. If it came too late for its saga, the lease still counts against its limit until it is released.
+    async fn not_acked(&mut self, error: Error) -> Ended {
+        if error.reason() == Some(&Reason::LeaseLost) && self.lease.may_outlive_step() {
+            let _ = self.settle(Settlement::release(&self.delivery)).await;
+        }
+        settled(Ended::Acked, Err(error), self)
     }
 
     /// Fails a message whose work is done, but whose result cannot be sent, so that the handler does not run again.
@@ -392,7 +420,7 @@ impl<'a> Job<'a> {
                 Err(Error::Refused(refusal)) if refusal.reason != Reason::LeaseLost => {
                     return self.retry(refusal.reason.as_str(), refusal.text, None).await;
                 }
-                Err(error) => return settled(Ended::Lost, Err(error), self),
+                Err(error) => return self.not_acked(error).await,
             }
         }
     }

@@ -28,9 +28,13 @@ struct Counts {
 }
 
 impl Counts {
+    fn prefetch(&self) -> usize {
+        if self.is_known && self.limited.is_empty() { self.most } else { self.at_work }
+    }
+
     /// How many messages to ask for now. Unanswered settlements take up no room, unless there are as many as the prefetch.
     fn wanted(&self) -> usize {
-        let prefetch = if self.is_known && self.limited.is_empty() { self.most } else { self.at_work };
+        let prefetch = self.prefetch();
         let free = prefetch.saturating_sub(self.held).min((2 * prefetch).saturating_sub(self.held + self.settling));
         // While all handlers have work, a few free places are not worth a request.
         if free >= prefetch.div_ceil(4) || self.held < self.at_work { free } else { 0 }
@@ -63,6 +67,12 @@ impl Prefetch {
         // Handlers tend to end together.
         tokio::task::yield_now().await;
         self.lock().wanted()
+    }
+
+    /// Whether the worker now asks for more messages than it can begin.
+    pub(super) fn is_on(&self) -> bool {
+        let counts = self.lock();
+        counts.prefetch() > counts.at_work
     }
 
     /// Counts a delivery from `queue`.

@@ -11,7 +11,6 @@ use tokio::sync::watch;
 use tonic::Request;
 
 use super::health::Health;
-use super::order::Order;
 use super::phase::{Phase, reached};
 use super::prefetch::Prefetch;
 use super::slots::Slots;
@@ -36,8 +35,6 @@ const FOR_EVER: Duration = Duration::from_secs(24 * 3_600);
 pub(super) struct Receiver {
     client: Client,
     request: v1::ReceiveRequest,
-    /// `None`: the queues keep the order that the user gave.
-    order: Option<Order>,
     prefetch: Arc<Prefetch>,
     slots: Arc<Slots>,
     /// The number of the unanswered request.
@@ -55,7 +52,6 @@ impl Receiver {
     pub(super) fn new(
         client: Client,
         request: v1::ReceiveRequest,
-        order: Option<Order>,
         prefetch: Arc<Prefetch>,
         slots: Arc<Slots>,
         report: Report,
@@ -65,7 +61,6 @@ impl Receiver {
         Self {
             client,
             request,
-            order,
             prefetch,
             slots,
             ticket: None,
@@ -110,12 +105,12 @@ impl Receiver {
         loop {
             // A repeat must be the same request.
             if !self.in_doubt {
-                let wanted = self.prefetch.wanted().await.min(BATCH);
+                let mut wanted = self.prefetch.wanted().await.min(BATCH);
+                if !self.prefetch.is_on() {
+                    wanted = wanted.min(self.slots.free_connections().await);
+                }
                 self.slots.resumed().await;
                 self.health.until_stalled(false).await;
-                if let Some(order) = &mut self.order {
-                    order.arrange(&mut self.request);
-                }
                 self.request.max_messages = u32::try_from(wanted).unwrap_or(1);
             }
             // An answer that never comes must be missed while its leases still last. A repeat gets more time: the server may
@@ -155,9 +150,6 @@ impl Receiver {
             self.in_doubt = was_in_doubt || matches!(ended, Ended::Unknown(_));
         })?;
         (self.ticket, self.in_doubt, self.outage) = (None, false, Outage::default());
-        if let Some(order) = &mut self.order {
-            response.deliveries.iter().for_each(|delivery| order.note(delivery));
-        }
         let leases = response.deliveries.iter().filter_map(|delivery| wire::duration(delivery.lease_remaining?));
         self.lease = leases.min().or(self.lease);
         Ok(response.deliveries.into_iter().map(|delivery| Delivery::from_wire(&self.client, delivery, from)).collect())

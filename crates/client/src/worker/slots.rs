@@ -1,5 +1,6 @@
 //! The places of a worker's handlers, and how long they rest while something is unavailable.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -15,8 +16,35 @@ const REST_MAX: Duration = Duration::from_secs(60);
 /// So many unavailable results in a row mean that more than a few keys are down.
 const ALL_DOWN: u64 = 20;
 
+/// The connections of a pool, as all workers count them whose handlers need one each.
+#[derive(Debug, Clone)]
+pub(crate) struct Connections {
+    pub(super) count: usize,
+    free: Arc<Semaphore>,
+}
+
+#[cfg(feature = "postgres")]
+impl Connections {
+    pub(crate) fn new(count: usize) -> Self {
+        Self { count, free: Arc::new(Semaphore::new(count)) }
+    }
+}
+
+/// The right to run one handler.
+pub(super) struct Slot<'a> {
+    _place: SemaphorePermit<'a>,
+    connection: Option<SemaphorePermit<'a>>,
+}
+
+impl Slot<'_> {
+    pub(super) fn free_connection(&mut self) {
+        drop(self.connection.take());
+    }
+}
+
 pub(super) struct Slots {
     free: Semaphore,
+    connections: Option<Connections>,
     /// No handler starts before this time: a partner has asked for a pause.
     resume_at: watch::Sender<Instant>,
     unavailable_in_a_row: AtomicU64,
@@ -25,14 +53,26 @@ pub(super) struct Slots {
 }
 
 impl Slots {
-    pub(super) fn new(count: usize, address: String) -> Self {
+    pub(super) fn new(count: usize, connections: Option<Connections>, address: String) -> Self {
         let resume_at = watch::Sender::new(retry::now());
-        Self { free: Semaphore::new(count), resume_at, unavailable_in_a_row: AtomicU64::new(0), address }
+        Self { free: Semaphore::new(count), connections, resume_at, unavailable_in_a_row: AtomicU64::new(0), address }
     }
 
     /// Waits for a free slot. `None`: the worker pauses, so the message should go to another one.
-    pub(super) async fn acquire(&self) -> Option<SemaphorePermit<'_>> {
-        self.free.acquire().await.ok().filter(|_| self.pause_left().is_zero())
+    pub(super) async fn acquire(&self) -> Option<Slot<'_>> {
+        let slot = Slot { _place: self.free.acquire().await.ok()?, connection: self.connection().await };
+        self.pause_left().is_zero().then_some(slot)
+    }
+
+    async fn connection(&self) -> Option<SemaphorePermit<'_>> {
+        self.connections.as_ref()?.free.acquire().await.ok()
+    }
+
+    /// Waits until a connection is free, and returns how many are. It reserves none: the long poll of an idle worker would keep
+    /// them from a busy one.
+    pub(super) async fn free_connections(&self) -> usize {
+        let _first = self.connection().await;
+        self.connections.as_ref().map_or(usize::MAX, |connections| 1 + connections.free.available_permits())
     }
 
     /// Waits until the worker does not pause.
@@ -85,7 +125,7 @@ mod tests {
         let [keyed, plain] = [true, false].map(|holds_key| {
             Delivery::from_wire(&client, v1::Delivery { holds_key, ..Default::default() }, retry::now())
         });
-        let (slots, down) = (Slots::new(1, String::new()), TaskError::unavailable("down"));
+        let (slots, down) = (Slots::new(1, None, String::new()), TaskError::unavailable("down"));
         for _ in 0..2 {
             let first_rest = (1..99).find(|_| slots.after(&keyed, Some(&down), REST_MAX) == REST);
             assert_eq!(first_rest, Some(ALL_DOWN));

@@ -4,13 +4,17 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 
 use crate::{Client, Error};
 
+/// How long a worker that ends waits for a free blocking thread in the user's runtime.
+const THREAD_WAIT: Duration = Duration::from_secs(1);
+
 /// Runs `work` on a new thread, with connections and sessions of its own. Dropping the future ends the thread. The tasks that
-/// `work` returns beside its result go on in the background.
+/// `work` returns beside its result go on in the background, and the shutdown of the user's runtime waits for them.
 ///
 /// A channel that the user brought cannot be opened a second time, and may work only in the user's runtime. So with such a
 /// client, `work` runs there.
@@ -26,6 +30,7 @@ where
         return worked;
     }
     let (mut reply, replied) = oneshot::channel();
+    let users_runtime = Handle::current();
     let thread = std::thread::Builder::new().name("rail-worker".to_owned()).spawn(move || {
         let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => runtime,
@@ -47,6 +52,7 @@ where
                 () = reply.closed() => None,
             }
         });
+        let _delay = (!rest.is_empty()).then(|| runtime.block_on(delay_shutdown(&users_runtime)));
         if let Some(worked) = worked {
             let _ = reply.send(worked);
         }
@@ -56,6 +62,19 @@ where
     });
     thread.map_err(|error| no_thread(&error))?;
     replied.await.map_err(|_| ended_early())?
+}
+
+/// Makes the shutdown of `runtime` wait until the result is dropped. It waits for a handler that blocks anyway. Without this, the
+/// process would then exit before the handler's message is released.
+async fn delay_shutdown(runtime: &Handle) -> oneshot::Sender<()> {
+    let ((begins, began), (delay, dropped)) = (oneshot::channel::<()>(), oneshot::channel());
+    runtime.spawn_blocking(move || {
+        drop(begins);
+        let _ = dropped.blocking_recv();
+    });
+    // A shutdown waits only for blocking tasks that have begun.
+    let _ = tokio::time::timeout(THREAD_WAIT, began).await;
+    delay
 }
 
 fn no_thread(error: &std::io::Error) -> Error {

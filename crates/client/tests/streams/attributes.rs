@@ -172,6 +172,22 @@ async fn no_message_is_leased_to_wait_for_a_connection() {
 }
 
 #[tokio::test]
+async fn no_message_is_leased_while_another_worker_has_all_connections() {
+    let (database, _db) = installed().await;
+    let server = Server::start(Duration::from_secs(4)).await;
+    server.lock().limited = true;
+    server.fill((0..20).map(|n| n.to_string()));
+    let inbox = PostgresInbox::connect(&database.config()).expect("an inbox");
+    let endless = |_: u8, _: Task, _: Transaction| std::future::pending::<Result<(), TaskError>>();
+    for _ in 0..2 {
+        let (worker, before) = (server.client().queue("orders").worker(), server.extensions());
+        tokio::spawn(worker.run_in_transaction(inbox.clone(), endless, std::future::pending()));
+        until("a round of extensions", || server.extensions() >= before + 8).await;
+    }
+    assert_eq!(server.most_leased(), 8);
+}
+
+#[tokio::test]
 async fn an_install_hides_no_inbox_and_leaves_tables_that_are_in_use_as_they_are() {
     let (database, mut db) = installed().await;
     let old = "DROP INDEX ticketrail_inbox_age; DROP TRIGGER ticketrail_outbox_order ON ticketrail_outbox";

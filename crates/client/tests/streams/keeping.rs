@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ticketrail_client::transport::Endpoint;
-use ticketrail_client::{Client, Error, Task, TaskContext, TaskError, Worked, Worker};
+use ticketrail_client::{Client, Error, Task, TaskContext, TaskError, Worked, Worker, WorkerState};
 use ticketrail_poll::{pass, until};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
@@ -146,6 +146,27 @@ async fn a_counted_lease_is_kept_while_its_handler_blocks() {
     until("an ack", || acked(&server) == 1).await;
     working.end().await;
     assert_eq!(server.verdicts(), ["retry TIMEOUT", "ack"]);
+}
+
+#[tokio::test]
+async fn a_runtime_ends_only_after_the_message_of_a_blocking_handler_is_released() {
+    static HAS_STOPPED: AtomicBool = AtomicBool::new(false);
+    let server = Server::start(LEASE).await;
+    server.lock().limited = true;
+    // So the release takes longer than the shutdown would.
+    server.lock().swallow_settles = 1;
+    server.fill(["x".to_owned()]);
+    let (blockers, Working { stop, working }) = Blockers::start(&server, 2, |worker| {
+        worker
+            .drain(Duration::ZERO)
+            .on_state(|state| HAS_STOPPED.store(state == WorkerState::Stopped, Ordering::SeqCst))
+    });
+    until("a handler", || blockers.begun() == 1).await;
+    stop.send(()).expect("a worker");
+    until("the worker's end", || HAS_STOPPED.load(Ordering::SeqCst)).await;
+    blockers.end();
+    working.await.expect("joined").expect("worked");
+    assert_eq!(server.verdicts(), ["release"]);
 }
 
 #[tokio::test]

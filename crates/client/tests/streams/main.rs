@@ -8,6 +8,7 @@ mod health;
 mod hosting;
 mod keeping;
 mod leader;
+mod overdue;
 mod participating;
 mod producing;
 mod proxy;

@@ -20,7 +20,7 @@ const LEASE: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The message of a step of order `id`, or of its undo.
-fn payment(id: &str, undo: bool) -> v1::SagaDelivery {
+pub(crate) fn payment(id: &str, undo: bool) -> v1::SagaDelivery {
     let saga = v1::SagaKey { namespace: "default".into(), definition: "order".into(), id: id.into() };
     let direction = if undo { "undo" } else { "do" };
     v1::SagaDelivery {

@@ -29,8 +29,8 @@ impl Worker {
     /// As [`Worker::run_json`], but the handler's changes in the database and the marker that its message is done are one
     /// transaction. A message that comes again is acked with its first output and commit, and the handler does not run.
     ///
-    /// The handler's timeout is 60 s unless you set one. The worker deletes [old markers](PostgresInbox::keep_markers). It runs no
-    /// more handlers than the inbox has connections.
+    /// The handler's timeout is 60 s unless you set one. The worker deletes [old markers](PostgresInbox::keep_markers). The workers of
+    /// one inbox together run no more handlers than it has connections.
     ///
     /// ```no_run
     /// # use ticketrail_client::saga::{PostgresInbox, Transaction};
@@ -76,8 +76,9 @@ impl Worker {
             };
             async move { inbox.transact(timeout, work).await }
         };
+        let worker = self.timeout(timeout).needing(inbox.pool.connections.clone());
         tokio::select! {
-            worked = self.timeout(timeout).at_most(inbox.pool.size).run_with_context(marking, shutdown, std::future::pending()) => worked,
+            worked = worker.run_with_context(marking, shutdown, std::future::pending()) => worked,
             never = inbox.prune_hourly(pruning::MARKERS, inbox.keep_markers) => match never {},
         }
     }

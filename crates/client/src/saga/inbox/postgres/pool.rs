@@ -12,6 +12,7 @@ use tokio_postgres::{Client, NoTls};
 
 use super::{SILENCE, store};
 use crate::saga::inbox::InboxError;
+use crate::worker::Connections;
 
 /// Names the current transaction for [`CANCEL`]. Behind a pooler, its process may serve someone else a moment later.
 pub(super) const NAME: &str = "SELECT pg_backend_pid() || ' ' || extract(epoch FROM now())::numeric";
@@ -24,8 +25,8 @@ pub(super) type Link = (Client, Option<AbortHandle>);
 pub(super) type Connect = Box<dyn Fn() -> Pin<Box<dyn Future<Output = Result<Link, InboxError>> + Send>> + Send + Sync>;
 
 pub(super) struct Pool {
-    /// The most connections in use.
-    pub(super) size: usize,
+    /// Tells workers how many handlers they can begin.
+    pub(super) connections: Connections,
     connect: Arc<Connect>,
     /// Connections that are not in use.
     idle: Arc<Mutex<Vec<Link>>>,
@@ -34,13 +35,14 @@ pub(super) struct Pool {
 
 impl Pool {
     pub(super) fn new(connections: usize, connect: Connect) -> Self {
-        let places = Arc::new(Semaphore::new(connections.clamp(1, Semaphore::MAX_PERMITS)));
-        Self { size: connections, connect: Arc::new(connect), idle: Arc::default(), places }
+        let count = connections.clamp(1, Semaphore::MAX_PERMITS);
+        let places = Arc::new(Semaphore::new(count));
+        Self { connections: Connections::new(count), connect: Arc::new(connect), idle: Arc::default(), places }
     }
 
     /// Waits for a place, and returns a connection.
     pub(super) async fn take(&self) -> Result<Pooled, InboxError> {
-        // Nobody closes the semaphore. Without a place, there would merely be one connection more.
+        // This cannot fail, because the semaphore is never closed.
         let place = Arc::clone(&self.places).acquire_owned().await.ok();
         let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
         let link = match idle.filter(|(client, _)| !client.is_closed()) {

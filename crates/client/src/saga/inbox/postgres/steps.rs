@@ -22,7 +22,7 @@ impl Participant<PostgresInbox> {
     {
         let handler = Arc::new(handler);
         let queue = queue.into();
-        self.connections.insert((queue.clone(), false), self.shared.inbox.pool.size);
+        self.connections.insert((queue.clone(), false), self.shared.inbox.pool.connections.clone());
         self.handle(queue, false, move |call, shared| {
             let (handler, timeout) = (Arc::clone(&handler), shared.timeout);
             let step = move |db: Transaction| -> Handling {
@@ -45,7 +45,7 @@ impl Participant<PostgresInbox> {
     {
         let handler = Arc::new(handler);
         let queue = queue.into();
-        self.connections.insert((queue.clone(), true), self.shared.inbox.pool.size);
+        self.connections.insert((queue.clone(), true), self.shared.inbox.pool.connections.clone());
         self.handle(queue, true, move |call, shared| {
             let (handler, timeout) = (Arc::clone(&handler), shared.timeout);
             Box::pin(async move {
