@@ -10,14 +10,14 @@ mod metadata;
 mod post;
 mod request_headers;
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use futures::future::LocalBoxFuture;
 use serde::Serialize;
 use ticketrail_client::{Client, Output, Reason, Task, TaskContext, TaskError, Worked};
-use tokio::sync::{Mutex, watch};
+use tokio::sync::Mutex;
 
 use self::endpoint::{Endpoint, EndpointArgs};
 use self::exec::{Exec, STOPPED, named_exit};
@@ -36,6 +36,9 @@ const OUTPUT: usize = 64 << 10;
 const UNKILLABLE: Duration = Duration::from_secs(60);
 /// Signals that come within this time of the first are the same request: wrappers send one to the process and one to its group.
 const ECHO: Duration = Duration::from_millis(100);
+
+const FIXED_ORDER: &str = "warning: the queues are served in the order given, so the steps and undos of sagas wait while an earlier \
+queue has messages; add --later-steps-first to finish sagas before beginning new ones";
 
 const HELP: &str = "\
 The message's body is the command's stdin. Its environment has RAIL_MESSAGE_ID, RAIL_QUEUE, RAIL_RECEIVE_COUNT, \
@@ -60,8 +63,8 @@ Exit codes of the command:
 A failure has the code EXIT_<N>, or SIGNAL_<N> if a signal ended the command. Name those that matter, as with \
 --code 7=GATEWAY_503: `rail dlq causes` counts dead letters by code.
 The tail of the command's stderr is kept with the failure. Its lease is extended for as long as it runs. If that \
-fails, the command is ended, because another worker may get the message. If the saga of a step is cancelled, the lease is not \
-extended any more, and lasts for a minute at most.
+fails, the command is ended, because another worker may get the message. If the saga of a step is cancelled, the command has \
+the rest of its lease, and a minute at most.
 
 However a command ends, its whole process group gets SIGTERM, then SIGKILL after --grace, and is gone before the message is \
 settled. That includes what it leaves in the background, and the commands of a worker that is killed.
@@ -72,8 +75,8 @@ Rail-Message-Id, Rail-Header-<Name> and so on; and in Content-Type and Idempoten
   429, 503  unavailable, as with exit code 69, and for as long as Retry-After says; so is a service that accepts no connection
   4xx       any other: permanent failure, as with exit code 65; behind a proxy, add --url-unavailable 404
   others    a failure with the code HTTP_<N>; redirects are not followed
-If a limit on leases counts the message, its request stays open past --time-limit, and keeps its lease until the service answers: \
-for up to five times that limit more, and at least 5s.
+If a limit on leases counts the message, its request stays open past --time-limit, and keeps its lease until the service answers, \
+closes the connection or is gone.
 
 SIGTERM, SIGINT, SIGQUIT or SIGHUP: no new work is started, and running work has the --drain time to finish, or until a \
 second signal; then it is terminated, and its messages are released.";
@@ -90,6 +93,9 @@ pub struct WorkArgs {
     /// The command for each message, run with `sh -c`
     #[arg(long, required_unless_present = "url", value_name = "CMD")]
     exec: Option<String>,
+    /// Finish sagas before beginning new ones: undos come first, then later steps, whatever the order of the queues
+    #[arg(long)]
+    later_steps_first: bool,
     /// The maximum number of concurrent commands or requests
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1_000), value_name = "N")]
     concurrency: u16,
@@ -126,45 +132,20 @@ enum Handler {
     Post(Box<Endpoint>, Statuses),
 }
 
-/// How long a request with a counted lease stays open after it was told to stop.
-#[derive(Clone)]
-struct Overtime {
-    time_limit: Option<Duration>,
-    is_stopping: watch::Receiver<bool>,
-}
-
-impl Overtime {
-    /// It ends before the SDK takes the worker for hung: a partner that hangs should open its breaker, and not end the worker.
-    async fn ended(mut self, context: &TaskContext) {
-        context.stop_requested().await;
-        let longest = self.time_limit.unwrap_or_default().max(Duration::from_secs(1)).saturating_mul(5);
-        let _ = tokio::time::timeout(longest, self.is_stopping.wait_for(|is_stopping| *is_stopping)).await;
-    }
-}
-
 impl Handler {
-    async fn work(self: Arc<Self>, task: Task, context: TaskContext, overtime: Overtime) -> Result<Output, TaskError> {
+    async fn work(self: Arc<Self>, task: Task, context: TaskContext) -> Result<Output, TaskError> {
         match &*self {
             Handler::Exec(exec) => exec.run(task, &context).await,
-            Handler::Post(endpoint, statuses) => tokio::select! {
-                biased;
-                done = post::post(endpoint, statuses, task, &context) => done,
-                () = overtime.ended(&context) => Err(TaskError::retry(STOPPED, "")),
-            },
+            Handler::Post(endpoint, statuses) => post::post(endpoint, statuses, task, &context).await,
         }
     }
 
-    async fn handle(
-        self: Arc<Self>,
-        task: Task,
-        context: TaskContext,
-        overtime: Overtime,
-    ) -> Result<Output, TaskError> {
+    async fn handle(self: Arc<Self>, task: Task, context: TaskContext) -> Result<Output, TaskError> {
         let (id, is_post) = (task.message.id.clone(), matches!(*self, Handler::Post(..)));
         // Most services go on with a request whose connection is closed, so only its answer shows that it has ended.
         let done = tokio::select! {
             biased;
-            done = context.run_to_end(self.work(task, context.clone(), overtime)) => done,
+            done = context.run_to_end(self.work(task, context.clone())) => done,
             () = context.stop_requested(), if is_post => Err(TaskError::retry(STOPPED, "")),
         };
         match &done {
@@ -247,6 +228,7 @@ async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
         None => Handler::Post(Box::new(Endpoint::new(&args.endpoint)?), Statuses { no_effect, unavailable }),
     });
     say_why_nothing_comes(&client, &args.queues).await;
+    let order_warning = (args.queues.len() > 1 && !args.later_steps_first).then(Once::new);
     let mut queues = args.queues.into_iter();
     let mut worker = client
         .queue(queues.next().unwrap_or_default())
@@ -271,13 +253,22 @@ async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
     if let Some(time_limit) = args.time_limit {
         worker = worker.timeout(time_limit);
     }
-    let (stopping, is_stopping) = watch::channel(false);
-    let overtime = Overtime { time_limit: args.time_limit, is_stopping };
-    let handler = move |task, context| Arc::clone(&handler).handle(task, context, overtime.clone());
+    if args.later_steps_first {
+        worker = worker.later_steps_first();
+    }
+    // A restart would end no request at the service, and would send it more.
+    if matches!(*handler, Handler::Post(..)) {
+        worker = worker.outlast_hangs();
+    }
+    let handler = move |task: Task, context| {
+        if let (Some(warning), Some(_)) = (&order_warning, &task.saga) {
+            warning.call_once(|| output::say(FIXED_ORDER));
+        }
+        Arc::clone(&handler).handle(task, context)
+    };
     let signals = Mutex::new(Signals::new()?);
     let first = async {
         signals.lock().await.recv().await;
-        stopping.send_replace(true);
     };
     let second = async {
         let (mut signals, since) = (signals.lock().await, Instant::now());

@@ -37,6 +37,9 @@ const CONNECT: Duration = Duration::from_secs(10);
 const IDLE: Duration = Duration::from_secs(1);
 /// A silent connection is probed after this time, to notice a host that has gone.
 const KEEP_ALIVE: Duration = Duration::from_secs(30);
+/// The time between probes, and how many may go unanswered. A counted lease is kept until then.
+const PROBE_EVERY: Duration = Duration::from_secs(10);
+const PROBES: u32 = 9;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Web service")]
@@ -208,6 +211,8 @@ async fn connect(
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
     tcp.set_keepalive(Some(KEEP_ALIVE));
+    tcp.set_keepalive_interval(Some(PROBE_EVERY));
+    tcp.set_keepalive_retries(Some(PROBES));
     let stream = tcp.oneshot(url).await?.into_inner();
     Ok(TokioIo::new(match tls {
         Some(tls) => Box::new(tls.connect(ServerName::try_from(host)?, stream).await?),

@@ -6,6 +6,7 @@ use std::process::Stdio;
 
 use ticketrail_poll::{DEADLINE, poll};
 
+use crate::background::{Background, written};
 use crate::server::{Ran, Server};
 
 /// The block of the page that begins with this line.
@@ -46,4 +47,20 @@ fn a_script_does_a_step_and_undoes_it() {
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM).expect("a signal");
     let ran = Ran::new(&["work"], worker.wait_with_output().expect("ended")).ends(0);
     assert!(ran.stderr.contains("gave back: held 3 euros"), "{}", ran.stderr);
+}
+
+#[test]
+fn later_steps_come_first_only_on_request() {
+    let work: &[&str] = &["work", "money.hold", "parcel.send", "--exec", "echo $RAIL_SAGA_ID >> jobs"];
+    for (option, jobs, warnings) in [(None, "a\nb\na\nb", 1), (Some("--later-steps-first"), "a\na\nb\nb", 0)] {
+        let server = Server::start(&[]);
+        server.rail_with(&["saga", "apply", "-"], &block("saga: shop\n")).ends(0);
+        for id in ["a", "b"] {
+            server.rail(&["saga", "start", "shop", id, "espresso"]).ends(0);
+        }
+        let worker = Background::rail(&server, &[work, option.as_slice()].concat());
+        let all = poll(DEADLINE, || Ok(Some(written(&server, "jobs")).filter(|all| all.lines().count() == 4)));
+        assert_eq!(all.expect("four jobs"), jobs);
+        assert_eq!(worker.said().matches("add --later-steps-first").count(), warnings);
+    }
 }

@@ -5,10 +5,11 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use ticketrail_poll::{DEADLINE, poll};
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -183,18 +184,30 @@ fn retry_after_holds_only_the_key_of_its_message() {
 }
 
 #[test]
-fn a_request_keeps_a_counted_lease_past_its_time_limit() {
-    let (server, service) = (Server::start(&[]), Service::start(None));
+fn a_request_keeps_a_counted_lease_while_its_connection_is_open() {
+    let (server, service) = (Server::start(&[]), TcpListener::bind("127.0.0.1:0").expect("a port"));
+    service.set_nonblocking(true).expect("set");
+    let request = || poll(DEADLINE, || Ok(service.accept().ok())).expect("a request");
     server.rail(&["queue", "create", "jobs", "--max-leased", "1", "--max-attempts", "1"]).ends(0);
-    send(&server, &json!({"body": "hang"}));
-    let work = ["work", "jobs", "--url", &service.url(), "--time-limit", "200ms"];
-    let (began, mut worker) = (Instant::now(), Background::rail(&server, &work));
+    for body in ["first", "second"] {
+        send(&server, &json!({"body": body}));
+    }
+    let url = format!("http://{}/", service.local_addr().expect("an address"));
+    let mut worker =
+        Background::rail(&server, &["work", "jobs", "--url", &url, "--time-limit", "200ms", "--drain", "200ms"]);
+    let first = request();
     worker.until_it_says("it keeps its lease");
+    // Longer than a worker may hang by default.
+    let gave_up =
+        poll(Duration::from_secs(7), || Ok((worker.has_ended().is_some() || service.accept().is_ok()).then_some(())));
+    assert!(gave_up.is_err(), "{}", worker.said());
+    drop(first);
+    let _second = request();
     counted(&server, "jobs", "moved_out", 1);
-    assert!(began.elapsed().as_secs() >= 5, "it had its overtime");
     assert_eq!(causes(&server, "jobs")[0].0, "TIMEOUT");
     worker.signal(nix::sys::signal::Signal::SIGTERM);
     worker.ends(0);
+    assert_eq!(counted(&server, "jobs", "moved_out", 1)["leased"], 0);
 }
 
 #[test]
