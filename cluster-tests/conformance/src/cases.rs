@@ -48,6 +48,7 @@ pub(crate) const ALL: &[Case] = &[
     case("proxy-answers", networks::proxy_answers),
     case("silent-connection", networks::silent_connection),
     case("limit-after-timeout", limits::after_timeout),
+    case("limit-after-cancel", limits::after_cancel),
     case("limit-after-drain", limits::after_drain),
     case("flood-of-orders", floods::of_new_orders),
     case("flood-of-later-steps", floods::of_later_steps),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use ticketrail_proto::v1::SagaStep;
+use ticketrail_proto::v1::{Delivery, SagaStep, SagaStepState};
 
 use super::body;
 use crate::driver::Driver;
@@ -16,22 +16,29 @@ use crate::wait::{same, until};
 
 /// That of a participant by default.
 const CONCURRENCY: usize = 8;
-/// One receive in so many begins with the queue that was served longest ago.
-const FAIR_EVERY: usize = 16;
+const QUEUES: [&str; 4] = ["charge", "pack", "ship", "refund"];
+/// A queue that was passed over for so many deliveries gets one message.
+const PASSED_OVER_MAX: usize = 32 * QUEUES.len();
 
+/// The last step of an order returns to the queue of the first.
 fn define(stage: &Stage<'_>) -> anyhow::Result<()> {
-    stage.judge.queues(&["charge", "pack", "ship", "refund"])?;
-    stage.judge.define("order", ["charge", "pack", "ship"].map(|name| step(name, name, "")).into())
+    stage.judge.queues(&QUEUES)?;
+    let steps = [("charge", "charge"), ("pack", "pack"), ("ship", "ship"), ("capture", "charge")];
+    stage.judge.define("order", steps.map(|(name, queue)| step(name, queue, "")).into())
 }
 
-/// A participant that has seen each step once. It has registered one later step before the first, and one after it.
+/// A participant that has registered one later step before the first, and one after it.
 fn participant(stage: &Stage<'_>) -> anyhow::Result<Driver> {
     let steps = ["pack", "charge", "ship"];
-    let driver =
-        stage.worker(json!({"do": "participate", "steps": steps, "undos": ["refund"], "timeout_ms": 600_000}))?;
-    stage.judge.start(("order", "first"), &body("first", []))?;
-    stage.judge.acked_cleanly("ship", 1)?;
-    Ok(driver)
+    stage.worker(json!({"do": "participate", "steps": steps, "undos": ["refund"], "timeout_ms": 600_000}))
+}
+
+/// Starts an order, acks its first `done` steps, and leases the next.
+fn begun(stage: &Stage<'_>, id: &str, done: usize) -> anyhow::Result<Delivery> {
+    let judge = &stage.judge;
+    judge.start(("order", id), &body(id, []))?;
+    QUEUES[..done].iter().try_for_each(|queue| judge.ack(&judge.receive(queue)?))?;
+    judge.receive(QUEUES[done])
 }
 
 fn order(number: usize, gate: &Gate) -> Value {
@@ -60,10 +67,7 @@ fn waits_for(driver: &Driver, key: &str, since: usize, most: usize) -> anyhow::R
 pub(super) fn of_new_orders(stage: &Stage<'_>) -> anyhow::Result<()> {
     let (judge, gate, never) = (&stage.judge, stage.gate("gate"), stage.gate("never"));
     define(stage)?;
-    judge.start(("order", "to-ship"), &body("to-ship", []))?;
-    judge.ack(&judge.receive("charge")?)?;
-    judge.start(("order", "to-pack"), &body("to-pack", []))?;
-    let steps_before = [judge.receive("pack")?, judge.receive("charge")?];
+    let leased = [begun(stage, "to-pack", 0)?, begun(stage, "to-ship", 1)?, begun(stage, "to-capture", 2)?];
     let driver = participant(stage)?;
     judge.define("preorder", vec![step("charge", "charge", "refund"), signal("confirm")])?;
     judge.start(("preorder", "to-refund"), &body("to-refund", []))?;
@@ -73,13 +77,16 @@ pub(super) fn of_new_orders(stage: &Stage<'_>) -> anyhow::Result<()> {
     let flood: Vec<_> = (0..1_500).map(|n| order(n, if n < 4 * CONCURRENCY { &gate } else { &never })).collect();
     judge.start_all("order", &flood)?;
     let since = is_flooded(&driver)?;
-    steps_before.iter().try_for_each(|delivery| judge.ack(delivery))?;
+    leased.iter().try_for_each(|delivery| judge.ack(delivery))?;
     judge.cancel(("preorder", "to-refund"))?;
     for queue in ["refund", "ship", "pack"] {
         judge.until_stats(queue, "a message that no busy worker has leased", |stats| stats.ready == 1)?;
     }
+    judge.step_is(("order", "to-capture"), "capture", SagaStepState::Live)?;
     gate.open()?;
-    ["to-refund", "to-ship", "to-pack"].into_iter().try_for_each(|key| waits_for(&driver, key, since, 2 * CONCURRENCY))
+    ["to-refund", "to-capture", "to-ship", "to-pack"]
+        .into_iter()
+        .try_for_each(|key| waits_for(&driver, key, since, 2 * CONCURRENCY))
 }
 
 pub(super) fn of_later_steps(stage: &Stage<'_>) -> anyhow::Result<()> {
@@ -90,9 +97,10 @@ pub(super) fn of_later_steps(stage: &Stage<'_>) -> anyhow::Result<()> {
     judge.define("paid", vec![pause, step("pack", "pack", "")])?;
     let flood: Vec<_> = (0..200).map(|n| order(n, &gate)).collect();
     judge.start_all("paid", &flood)?;
-    judge.until_stats("pack", "all steps", |stats| stats.enqueued > flood.len() as u64)?;
+    judge.until_stats("pack", "all steps", |stats| stats.enqueued >= flood.len() as u64)?;
     let since = is_flooded(&driver)?;
     judge.start(("order", "new"), &body("new", []))?;
     gate.open()?;
-    waits_for(&driver, "new", since, (FAIR_EVERY + 2) * CONCURRENCY)
+    // Deliveries come in batches, and their handlers do not begin in order.
+    waits_for(&driver, "new", since, PASSED_OVER_MAX + 4 * CONCURRENCY)
 }

@@ -6,10 +6,11 @@ use anyhow::ensure;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use ticketrail_poll::pass;
-use ticketrail_proto::v1::{NewMessage, QueueSettings};
+use ticketrail_proto::v1::{NewMessage, QueueSettings, SagaStepState};
 
 use super::body;
 use crate::driver::Driver;
+use crate::judge::{signal, step};
 use crate::stage::{Gate, Stage, with};
 use crate::wait::{same, until};
 
@@ -23,7 +24,7 @@ fn send(stage: &Stage<'_>, queue: &str, store: &str, body: Value) -> anyhow::Res
     stage.judge.enqueue(queue, NewMessage { body: body.to_string().into(), headers, ..Default::default() })
 }
 
-/// A worker whose first handler does not stop when it is told to. Another message of the same store waits behind it.
+/// A worker with two messages of one store. The handler of the first ignores the request to stop.
 struct Stubborn {
     queue: &'static str,
     driver: Driver,
@@ -92,6 +93,30 @@ pub(super) fn after_drain(stage: &Stage<'_>) -> anyhow::Result<()> {
     // Time enough to release it. Whether the process can exit meanwhile depends on its language.
     pass(Duration::from_millis(2_500));
     limited.iter().try_for_each(|worker| worker.keeps_its_lease(stage))
+}
+
+pub(super) fn after_cancel(stage: &Stage<'_>) -> anyhow::Result<()> {
+    let (judge, gate) = (&stage.judge, stage.gate("gate"));
+    let (slow, next) = (("order", "slow"), ("order", "next"));
+    judge.queue("charge", QueueSettings { max_leased: Some(1), ..Default::default() })?;
+    judge.queues(&["refund"])?;
+    judge.define("order", vec![step("pay", "charge", "refund"), signal("shipped")])?;
+    let times = json!({"lease_ms": stage.lease_ms(), "timeout_ms": 600_000});
+    let driver = stage.worker(with(json!({"do": "participate", "steps": ["charge"], "undos": ["refund"]}), times))?;
+    judge.start(slow, &body("slow", [json!({"gate": gate.0, "waits": "stubbornly"})]))?;
+    driver.event("began", "slow")?;
+    judge.start(next, &body("next", []))?;
+    judge.cancel(slow)?;
+
+    // The undo has come, and the inbox makes it wait for the step.
+    judge.step_fails(slow, "pay", "CALL_OPEN")?;
+    pass(stage.lease() + Duration::from_secs(1));
+    let kept = judge.stats("charge")?;
+    same("handlers and leases while the cancelled step runs", (driver.all("began").len(), kept.leased), (1, 1))?;
+
+    gate.open()?;
+    judge.step_is(next, "pay", SagaStepState::Done)?;
+    same("expired leases after the handler has returned", judge.stats("charge")?.leases_expired, kept.leases_expired)
 }
 
 /// Messages that were leased at the right rate, but have waited in the worker, would begin together.
