@@ -13,7 +13,6 @@ from support import shown, stats, until
 from ticketrail_client import Client, DependencyUnavailableError, MemoryInbox, Task, Worked, _pb, _run
 from ticketrail_client._budget import Budget
 from ticketrail_client._leases import Leases
-from ticketrail_client._order import QueueOrder
 from ticketrail_client._task import Job
 from ticketrail_client.postgres import PostgresInbox
 from ticketrail_client.testing import Server
@@ -197,16 +196,6 @@ def test_a_slot_rests_unless_only_a_key_is_down(
     monkeypatch.setattr(_run.Run, "_rest", lambda run, *_: run.stop())
     client.queue(name).send_many(range(30))
     assert client.queue(name).worker(lambda _: DependencyUnavailableError(), concurrency=1).run() == Worked(released=handled)
-
-
-def test_the_order_of_queues() -> None:
-    order = QueueOrder(["undo", "second", "first"], {"first", "second"})
-    assert order.next() == ["undo", "first", "second"]
-    for queue, before in [("first", 0), ("second", 1), ("undo", 0)]:
-        saga = _pb.SagaDelivery(steps_before=before, undo=queue == "undo")
-        order.note([_pb.Delivery(message=_pb.Message(queue=queue), saga=saga)])
-        assert order.next() == ["undo", "second", "first"]
-    assert [order.next()[0] for _ in range(13)] == ["undo"] * 11 + ["first", "undo"]
 
 
 def test_a_begun_saga_goes_on_before_new_ones(server: Server, client: Client, name: str) -> None:

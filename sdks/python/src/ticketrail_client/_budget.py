@@ -24,7 +24,7 @@ class Budget:
     def __init__(self, size: int) -> None:
         self._size = size
         self._holders: set[Job] = set()
-        # A long poll reserves nothing, or idle workers would starve busy ones. So those of several can bring a few too many.
+        # A long poll reserves nothing, or idle workers would starve busy ones. So several polls can bring too many jobs.
         self._waiting: dict[Job, Callable[[], None]] = {}
         # One for each worker. They hear of each connection that becomes free.
         self.listeners: set[Callable[[], None]] = set()

@@ -27,12 +27,14 @@ _TIMEOUT = 30
 _SHORTEST_THIRD = 0.1
 # What is left of a step's lease at most, once its saga is being undone.
 _LAST_MINUTE = 60
+# The longest time between two extensions of a step's counted lease: a cancel cuts it to its last minute unannounced.
+_STEP_EXTEND_EVERY = _LAST_MINUTE / 3
 # How long a new progress waits for its extension. Later ones replace it meanwhile.
 _PROGRESS_DELAY = 0.9
-# A settlement that has failed for this long is logged, and then no other for a while.
+# How long a settlement fails before the worker warns, and the shortest time between two warnings.
 _WARN_AFTER = 1
 _WARN_EVERY = 30
-# These may pass, but one item can bring them on its whole request.
+# Temporary refusals of a whole request that a single item can cause.
 _CAUSED_BY_ONE = ("DISK_LOW", "UPGRADING")
 _ENDS = {"ack": "acked", "retry": "retried", "reject": "rejected", "release": "released", "unavailable": "released"}
 
@@ -91,11 +93,13 @@ class Leases:
         job.lease_ends = ends
         job.lease_third = max(length / 3, _SHORTEST_THIRD)
         job.extend_at = ends - 2 * job.lease_third
+        if job.delivery.HasField("saga") and job.is_counted:
+            job.extend_at = min(job.extend_at, ends - length + _STEP_EXTEND_EVERY)
 
     def keep(self, now: float) -> None:
         due: collections.deque[tuple[Job, _pb.Extension]] = collections.deque()
         for job in self.held:
-            if now >= job.lease_ends:
+            if now >= min(job.lease_ends, job.abandoned_at):
                 # The cluster's clock stands still while it has no leader, so the lease may still be good, and is still extended.
                 job.request_stop()
             if job.progress != job.sent_progress and job.settlement is None and job.extend_at != math.inf:
@@ -109,7 +113,7 @@ class Leases:
 
     def _extension(self, job: Job, progress: bytes) -> _pb.Extension:
         lease = None if self._lease is None else _time.to_wire(self._lease)
-        return _pb.Extension(lease_token=job.token, lease=lease, progress=progress)
+        return _pb.Extension(lease_token=job.token, lease=lease, progress=progress, overdue=job.is_overdue)
 
     def _extend_without_progress(self, job: Job, refused: _pb.Extension) -> None:
         if refused.progress:
@@ -135,19 +139,22 @@ class Leases:
                 job.sent_progress = extension.progress or job.sent_progress
                 left = _time.from_wire(result.extended.lease_remaining)
                 ends = (began if reply.position.replayed else sent) + left
-                if ends > job.lease_ends:
+                # The late answer to an earlier extension must not postpone the first overdue one.
+                if ends > job.lease_ends and extension.overdue == job.is_overdue:
                     self._renewed(job, ends, left)
             elif result.error.reason == "LEASE_LOST":
                 job.extend_at = math.inf
                 job.request_stop()
             elif result.error.reason in ("SAGA_CANCELLING", "STEP_OVERDUE"):
-                job.extend_at, job.lease_ends = math.inf, min(job.lease_ends, sent + _LAST_MINUTE)
+                _refused_by_saga(job, extension, sent)
             elif _may_be_caused_by_one(item_error(result.error)):
                 self._extend_without_progress(job, extension)
 
     def settle(self, job: Job, settlement: _pb.Settlement, commit: _pb.CommitRequest | None = None) -> None:
         """Only a job's first settlement counts."""
         if job.settlement is None:
+            if job.extend_at != math.inf and monotonic() >= job.abandoned_at:
+                settlement, commit = release(), None
             self.unanswered += 1
             self._send_later(job, settlement, commit)
 
@@ -200,7 +207,7 @@ class Leases:
             self._spawn(self._send(again, since, refusals + 1))
 
     async def _exchange(self, jobs: list[Job], since: float) -> Any:
-        """Goes on until the server answers, since only it knows whether a lease still lasts, or until one may be to blame."""
+        """Retries without a deadline: only the server knows if a lease still lasts. Raises what one item may have caused."""
 
         def on_failure(error: TicketrailError) -> None:
             _raise_if_caused_by_one(error)
@@ -225,8 +232,15 @@ class Leases:
         if is_too_large(refusal) and _settlement(job).ack.output:
             self._fail_after_work(job, "OUTPUT", refusal)
         else:
-            self._end(job, "lost", refusal)
+            self._give_up(job, refusal)
         return False
+
+    def _give_up(self, job: Job, refusal: TicketrailError) -> None:
+        if refusal.reason == "LEASE_LOST" and job.is_overdue and _settlement(job).HasField("ack"):
+            # The saga has stopped waiting, but the lease still takes a slot of its limit.
+            self._send_later(job, release())
+        else:
+            self._end(job, "lost", refusal)
 
     def _fail_after_work(self, job: Job, code: str, error: TicketrailError) -> None:
         failed = after_work(code, str(error), in_saga=job.delivery.HasField("saga"))
@@ -248,7 +262,7 @@ class Leases:
                 await self._core.exchange(commit, _TIMEOUT, on_failure=warn)
             except TicketrailError as error:
                 if error.reason == "LEASE_LOST":
-                    self._end(job, "lost", error)
+                    self._give_up(job, error)
                 elif error.reason == "INVALID":
                     # It can never succeed. That includes a commit that is too large for a request.
                     self._fail_after_work(job, "COMMIT", error)
@@ -278,6 +292,16 @@ class Leases:
         self.unanswered -= 1
         self.held.discard(job)
         self._on_settled(job)
+
+
+def _refused_by_saga(job: Job, extension: _pb.Extension, sent: float) -> None:
+    """The saga has withdrawn the step. A counted lease goes on as overdue, unless an older server has refused that too."""
+    job.lease_ends = min(job.lease_ends, sent + _LAST_MINUTE)
+    if extension.overdue or job.settlement is not None or not job.is_counted:
+        job.extend_at = math.inf
+    elif job.abandoned_at == math.inf:
+        job.abandoned_at = job.lease_ends
+        job.extend_now()
 
 
 def _settlement(job: Job) -> _pb.Settlement:

@@ -93,8 +93,7 @@ class BaseParticipant(BaseWorker):
             place = (job.delivery.message.queue, job.delivery.saga.undo)
             return self._routes.get(place, misplaced) if job.delivery.HasField("saga") else misplaced
 
-        with_steps = {queue for queue, undo in self._routes if not undo}
-        plan = Plan(queues, route, is_participant=True, with_steps=with_steps, default_timeout=INBOX_TIMEOUT)
+        plan = Plan(queues, route, is_participant=True, default_timeout=INBOX_TIMEOUT)
         if not isinstance(inbox := self._inbox, SqlInbox):
             return plan
         is_async = all(each.is_async for each in self._routes.values())

@@ -471,7 +471,6 @@ class SagaDelivery(_Message):
     skipped: Duration
     repeats_until: Timestamp
     input_checksum: int
-    steps_before: int
     def __init__(
         self,
         *,
@@ -485,7 +484,6 @@ class SagaDelivery(_Message):
         skipped: Duration | None = ...,
         repeats_until: Timestamp | None = ...,
         input_checksum: int | None = ...,
-        steps_before: int | None = ...,
     ) -> None: ...
 
 class SagaKey(_Message):
@@ -691,6 +689,7 @@ class ReceiveRequest(_Message):
     worker: str
     more_queues: MutableSequence[str]
     auto_ack: bool
+    later_steps_first: bool
     fences: MutableSequence[Fence]
     def __init__(
         self,
@@ -705,6 +704,7 @@ class ReceiveRequest(_Message):
         worker: str | None = ...,
         more_queues: Iterable[str] | None = ...,
         auto_ack: bool | None = ...,
+        later_steps_first: bool | None = ...,
         fences: Iterable[Fence] | None = ...,
     ) -> None: ...
 
@@ -883,8 +883,14 @@ class Extension(_Message):
     lease_token: bytes
     lease: Duration
     progress: bytes
+    overdue: bool
     def __init__(
-        self, *, lease_token: bytes | None = ..., lease: Duration | None = ..., progress: bytes | None = ...
+        self,
+        *,
+        lease_token: bytes | None = ...,
+        lease: Duration | None = ...,
+        progress: bytes | None = ...,
+        overdue: bool | None = ...,
     ) -> None: ...
 
 class ExtendResponse(_Message):

@@ -14,7 +14,7 @@ import contextvars
 import logging
 import os
 import threading
-from collections.abc import Callable, Collection, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 from time import monotonic
@@ -27,7 +27,6 @@ from ._core import Core, log, waiting_helps
 from ._errors import DependencyUnavailableError, RefusedError, RetryError, TicketrailError
 from ._handler import Route, Verdict, failure, judge, log_failure
 from ._leases import Leases, release
-from ._order import QueueOrder
 from ._results import Worked
 from ._settings import WorkerSettings
 from ._task import Job
@@ -41,7 +40,7 @@ _RECEIVE_TIMEOUT = 240
 _TICK = 0.05
 # How long a slot rests after a dependency without a breaker was unavailable.
 _REST = 1
-# After so many unavailable results in a row, it is not one key that is down.
+# After this many unavailable results in a row, the worker assumes that all keys are down, and its slots rest.
 _ALL_DOWN = 20
 # The time for a handler that was told to stop, and in a stop for each of the last calls.
 _GRACE = 1
@@ -77,10 +76,8 @@ class Plan:
     route: Callable[[Job], Route]
     # A participant sets the deadlines of its handlers itself, and they always end with TIMEOUT.
     is_participant: bool = False
-    # The queues of a participant that have not only undos.
-    with_steps: Collection[str] = ()
     default_timeout: float = 0
-    # For the routes that are in a transaction, by their `is_async`.
+    # The connection pools of the routes that are in a transaction, by their `is_async`.
     pools: Mapping[bool, PoolLimit | None] = field(default_factory=dict)
     # Deletes old rows of the inbox, and returns whether there are more. It runs on the caller's loop if `prunes_async`.
     prune: Callable[[], Coroutine[Any, Any, bool]] | None = None
@@ -309,13 +306,12 @@ class Run:
         return room
 
     async def _receive(self) -> None:
-        order, lease, name = QueueOrder(self._plan.queues, self._plan.with_steps), self._settings.lease, self._settings.name()
+        (first, *more), lease, name = self._plan.queues, self._settings.lease, self._settings.name()
         while True:
             while not (room := self._room()):
                 await self._until(self._room)
             if self._stopping:
                 return
-            first, *more = order.next()
             self._poll = _pb.ReceiveRequest(
                 namespace=self._core.namespace,
                 queue=first,
@@ -323,6 +319,7 @@ class Run:
                 max_messages=min(room, 1_000),
                 lease=None if lease is None else _time.to_wire(lease),
                 worker=name,
+                later_steps_first=self._plan.is_participant,
             )
             try:
                 reply, sent = await self._core.exchange(
@@ -336,7 +333,6 @@ class Run:
                 await asyncio.sleep(1)
             else:
                 self._poll, self._disconnected = None, False
-                order.note(reply.deliveries)
                 self._dispatch(self._hold(reply, sent))
 
     def _on_receive_failure(self, error: TicketrailError) -> None:
@@ -425,6 +421,8 @@ class Run:
             error = DependencyUnavailableError(text) if held else RetryError("TIMEOUT", text)
             job.timed_out = failure(error, _stack_trace.of_thread(job.thread))
             if job.is_counted:
+                # The queue's breakers hear of the hang through this extension.
+                job.extend_now()
                 self._loop.call_later(_GRACE, self._warn_if_running, job)
             else:
                 self._leases.settle(job, job.timed_out)
@@ -543,7 +541,7 @@ class Run:
                 self._release_slot(job)
 
     def _must_rest(self, job: Job) -> bool:
-        """After an unavailable result. It need not if the server holds the rest back: by a breaker, or by the message's key."""
+        """Whether a slot rests after an unavailable result. A breaker or a held key slows the worker down without that."""
         return not _has_dependency(job) and (not job.delivery.holds_key or self._unavailable_in_a_row >= _ALL_DOWN)
 
     def _rest(self, job: Job, until: float) -> None:

@@ -96,7 +96,7 @@ async def send(core: Core, kind: Kind, name: str, item: Any, alone: Callable[[At
             gathering.in_flight += 1
             with contextlib.ExitStack() as in_flight:
                 in_flight.callback(gathering.call_ended)
-                # Others may have room, under another key.
+                # A send that waits for room is not in flight: those with other keys may have room.
                 attempts.on_full = in_flight.close
                 return await alone(attempts)
         reply: T | _NoEffect = await gathering.add(item, attempts)

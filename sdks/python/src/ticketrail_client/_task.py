@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import builtins
+import math
 import re
 import threading
 from collections.abc import Callable, Mapping, Sequence
@@ -55,7 +56,10 @@ class Job:
     stop_requested = False
     lease_ends = 0.0
     lease_third = 0.0
+    # Infinite once the lease cannot be extended any more.
     extend_at = 0.0
+    # When the saga stops waiting for the result. Infinite unless it has refused to extend a counted lease.
+    abandoned_at = math.inf
     # The longest time for its handler; 0: no limit.
     timeout = 0.0
     # Its settlement, whatever the handler's result, once the timeout is over.
@@ -77,6 +81,15 @@ class Job:
     def is_counted(self) -> bool:
         """Whether a limit counts its lease, which must then last for as long as the handler runs."""
         return self.delivery.lease_counted if self.delivery.HasField("lease_counted") else self.delivery.limited
+
+    @property
+    def is_overdue(self) -> bool:
+        """Whether its lease is extended only to keep its slot of a limit."""
+        return self.abandoned_at != math.inf or (self.timed_out is not None and self.is_counted)
+
+    def extend_now(self) -> None:
+        if self.extend_at != math.inf:
+            self.extend_at = -math.inf
 
     def set_deadline(self, deadline: float | None) -> None:
         self.deadline = deadline

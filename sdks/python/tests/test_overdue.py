@@ -1,0 +1,123 @@
+"""What a worker tells the server of sagas and of overdue work. The node is scripted."""
+
+import asyncio
+import math
+import threading
+import time
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from support import until
+from ticketrail_client import Client, MemoryInbox, Task, _pb
+from ticketrail_client._leases import Leases
+from ticketrail_client._routes import Routes
+from ticketrail_client._task import Job
+
+HOUR = 3_600
+
+
+def delivery(*, lease: int = HOUR, counted: bool = True, in_saga: bool = True) -> _pb.Delivery:
+    saga = {"step": "print"} if in_saga else None
+    return _pb.Delivery(message={"body": b"1"}, lease_remaining={"seconds": lease}, lease_counted=counted, saga=saga)
+
+
+class Node:
+    """It has withdrawn each step: it refuses acks, and all but overdue extensions. An older one refuses those too."""
+
+    def __init__(self, address: str) -> None:
+        self.client, self.gate = Client(address), threading.Event()
+        self.reason, self.is_older = "SAGA_CANCELLING", False
+        self.ready: list[_pb.Delivery] = []
+        self.receives: list[_pb.ReceiveRequest] = []
+        self.overdue: list[bool] = []
+        self.verdicts: list[str] = []
+        self.tasks: list[Task] = []
+
+    async def attempt(self, request: Any, *_: object) -> tuple[Any, float]:
+        return await self._answer(request), time.monotonic()
+
+    async def _answer(self, request: Any) -> Any:
+        if isinstance(request, _pb.ExtendRequest):
+            self.overdue.append(request.extensions[0].overdue)
+            if self.is_older or not self.overdue[-1]:
+                return _pb.ExtendResponse(results=[{"error": {"reason": self.reason}}])
+            return _pb.ExtendResponse(results=[{"extended": {"lease_remaining": {"seconds": HOUR}}}])
+        if isinstance(request, _pb.SettleRequest):
+            self.verdicts.append(verdict := request.settlements[0].WhichOneof("verdict"))
+            return _pb.SettleResponse(results=[{"error": {"reason": "LEASE_LOST"}} if verdict == "ack" else {"ready": {}}])
+        self.receives.append(request)
+        if not self.ready and not request.request_id.repeat:
+            await asyncio.Event().wait()
+        ready, self.ready = self.ready, []
+        return _pb.ReceiveResponse(deliveries=ready)
+
+    def handle(self, body: object, task: Task) -> None:
+        self.tasks.append(task)
+        self.gate.wait(60)
+
+
+@pytest.fixture
+def node(monkeypatch: pytest.MonkeyPatch, dead_address: str) -> Iterator[Node]:
+    node = Node(dead_address)
+    monkeypatch.setattr(Routes, "attempt", node.attempt)
+    yield node
+    node.gate.set()
+    node.client.close()
+
+
+def test_only_a_participant_asks_for_later_steps_first(node: Node) -> None:
+    participant = node.client.participant(MemoryInbox())
+    participant.step("charge")(lambda _: None)
+    participant.undo("refund")(lambda _: None)
+    with participant, node.client.queue("q").worker(node.handle):
+        until(lambda: len(node.receives) == 2)
+    asked = {(each.queue, *each.more_queues, each.later_steps_first) for each in node.receives}
+    assert asked == {("charge", "refund", True), ("q", False)}
+
+
+def test_a_timeout_is_reported_at_once(node: Node) -> None:
+    node.ready.append(delivery(in_saga=False))
+    with node.client.queue("q").worker(node.handle, timeout=1):
+        until(lambda: node.overdue)
+        node.gate.set()
+    assert (node.overdue[0], node.verdicts) == (True, ["retry"])
+
+
+def test_a_withdrawn_step_is_told_to_stop_and_released_when_it_returns(node: Node) -> None:
+    node.ready.append(delivery(lease=3))
+    with node.client.queue("q").worker(node.handle):
+        until(lambda: True in node.overdue and node.tasks and node.tasks[0].stop_requested)
+        assert not node.verdicts
+        node.gate.set()
+    assert node.verdicts == ["release"]
+
+
+def test_a_withdrawn_step_that_ends_in_time_is_acked_and_released_if_that_is_refused(node: Node) -> None:
+    node.reason = "STEP_OVERDUE"
+    node.ready.append(delivery())
+    with node.client.queue("q").worker(node.handle):
+        until(lambda: node.tasks)[0].report_progress("this causes an extension")
+        until(lambda: True in node.overdue)
+        assert not node.tasks[0].stop_requested
+        node.gate.set()
+    assert node.verdicts == ["ack", "release"]
+
+
+@pytest.mark.parametrize("counted", [False, True])
+def test_a_refusal_is_final_without_a_limit_or_from_an_older_server(node: Node, counted: bool) -> None:
+    node.is_older = counted
+    node.ready.append(delivery(lease=3, counted=counted))
+    with node.client.queue("q").worker(node.handle):
+        until(lambda: node.tasks and node.tasks[0].stop_requested and node.tasks[0]._job.extend_at == math.inf)
+        node.gate.set()
+    assert (node.overdue[-1], node.verdicts[0]) == (counted, "ack")
+
+
+def test_only_the_counted_lease_of_a_step_is_extended_after_20_seconds(node: Node) -> None:
+    leases = Leases(node.client._core, None, asyncio.ensure_future, lambda _: None)
+    jobs = [Job(delivery()), Job(delivery(counted=False)), Job(delivery(in_saga=False))]
+    for job in jobs:
+        leases.hold(job, 0)
+    assert [job.extend_at for job in jobs] == [20, HOUR / 3, HOUR / 3]
