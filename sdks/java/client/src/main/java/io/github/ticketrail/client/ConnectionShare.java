@@ -15,27 +15,42 @@ final class ConnectionShare {
     private static final long TURN_WAIT = Time.SECOND;
 
     private final SharedPool pool;
+    private final Slots slots;
     private int reserved;
+    /** Whether the last receive brought a message. */
     private boolean isBusy;
 
-    ConnectionShare(SharedPool pool) {
+    ConnectionShare(SharedPool pool, Slots slots) {
         this.pool = pool;
+        this.slots = slots;
     }
 
     /** Waits for a free connection. Returns how many messages to ask for, up to {@code room}; 0 after an interrupt. */
     int reserve(int room) {
-        if (room == 0 || !reserveOne(Long.MAX_VALUE)) {
+        if (room == 0 || !reserveInTurn()) {
             return 0;
         }
         if (!isBusy) {
             releaseUnused();
             return 1;
         }
-        boolean hasMore = true;
+        boolean hasMore = !pool.precedence.isOutranked(slots);
         while (hasMore && reserved < room) {
             hasMore = reserveOne(0);
         }
         return reserved;
+    }
+
+    /** Later work may turn up during the wait for a connection, and then gets that connection. */
+    private boolean reserveInTurn() {
+        long latest = pool.precedence.latestTurn();
+        while (pool.precedence.awaitTurn(slots, latest) && reserveOne(Long.MAX_VALUE)) {
+            if (pool.precedence.hasTurn(slots, latest)) {
+                return true;
+            }
+            releaseUnused();
+        }
+        return false;
     }
 
     boolean hasReserved() {
@@ -45,6 +60,7 @@ final class ConnectionShare {
     /** Returns the jobs of a receive that have a connection. */
     List<Job> assign(List<Job> jobs, Consumer<Job> giveBack) {
         isBusy = !jobs.isEmpty();
+        pool.precedence.received(slots, jobs);
         List<Job> served = new ArrayList<>();
         for (Job job : jobs) {
             if (hasReserved() || reserveOne(TURN_WAIT)) {
@@ -59,7 +75,12 @@ final class ConnectionShare {
         return served;
     }
 
-    void releaseUnused() {
+    void close() {
+        pool.precedence.remove(slots);
+        releaseUnused();
+    }
+
+    private void releaseUnused() {
         pool.free.release(reserved);
         reserved = 0;
     }

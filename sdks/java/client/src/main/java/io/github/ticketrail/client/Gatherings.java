@@ -34,7 +34,7 @@ final class Gatherings<I extends MessageLite, A> {
         R send(Q request, Tries earlier);
     }
 
-    /** The same for an item that goes alone, which it retries. */
+    /** Sends one item alone, with retries, and tells the listener of each failed attempt. */
     interface SingleSender<Q, R> {
         R send(Q request, Tries earlier, Consumer<Setback> listener);
     }

@@ -15,13 +15,15 @@ final class Job {
     private static final long REPORT_EVERY = Time.SECOND;
     /** How long the lease of a step lasts at most once its saga is being undone, or its window is over. */
     private static final long LAST_MINUTE = 60 * Time.SECOND;
+    /** The longest time between two extensions of a step's counted lease: a cancel cuts it to its last minute unannounced. */
+    private static final long STEP_EXTEND_EVERY = LAST_MINUTE / 3;
     /** How long a handler may keep its lease past its timeout without a warning. */
     private static final long WARN_AFTER = Time.SECOND;
 
     final Task task;
     /** Written by the handler's thread. */
     volatile boolean isRunning;
-    /** Of the handler's outermost transaction in a {@link SharedPool}. Written by the handler's thread. */
+    /** Cancels the handler's outermost transaction in a {@link SharedPool}. Written by the handler's thread. */
     volatile @Nullable StatementCanceller transaction;
     private volatile @Nullable Verdict verdict;
     /** The verdict of a timeout, which stands whatever the handler returns. */
@@ -33,6 +35,8 @@ final class Job {
     private long third;
     private long extendAt;
     private boolean extendable = true;
+    /** When the saga stops waiting for the result; null unless it has refused to extend a counted lease. */
+    private @Nullable Long abandonedAt;
     /** The progress that the server has. */
     private ByteString reported = ByteString.EMPTY;
     private long reportAt = System.nanoTime() + REPORT_EVERY;
@@ -67,6 +71,19 @@ final class Job {
     synchronized void timeOut(Verdict failure) {
         timeout = failure;
         warnAt = System.nanoTime() + WARN_AFTER;
+        if (keepsLease()) {
+            // The queue's breakers hear of the hang through this extension.
+            extendAt = System.nanoTime();
+        }
+    }
+
+    /** Whether the lease is extended only to keep its slot of a limit. */
+    synchronized boolean isOverdue() {
+        return abandonedAt != null || (timeout != null && isCounted(task.delivery));
+    }
+
+    private boolean isAbandoned() {
+        return abandonedAt != null && Time.isOver(abandonedAt);
     }
 
     /** Returns true once, if the lease is still kept a while after the timeout. */
@@ -82,7 +99,11 @@ final class Job {
             return false;
         }
         concluded = true;
-        verdict = timeout == null ? first : timeout;
+        if (extendable && isAbandoned()) {
+            verdict = Verdict.RELEASE;
+        } else {
+            verdict = timeout == null ? first : timeout;
+        }
         return true;
     }
 
@@ -99,11 +120,21 @@ final class Job {
         return verdict().withProgress(task.progress).toBuilder().setLeaseToken(task.delivery.getLeaseToken()).build();
     }
 
-    synchronized void leased(long since, long remaining) {
+    synchronized void extended(Extension extension, long since, long remaining) {
+        // The late answer to an earlier extension must not postpone the first overdue one.
+        if (extension.getOverdue() == isOverdue()) {
+            leased(since, remaining);
+        }
+    }
+
+    private void leased(long since, long remaining) {
         // Answers may overtake each other.
         if (extendable && since + remaining - leaseEnds >= 0) {
             leaseEnds = since + remaining;
             third = Math.max(remaining / 3, LEAST);
+            if (task.delivery.hasSaga() && isCounted(task.delivery)) {
+                third = Math.min(third, STEP_EXTEND_EVERY);
+            }
             extendAt = since + third;
         }
     }
@@ -125,7 +156,8 @@ final class Job {
             isReporting = true;
             reportAt = System.nanoTime() + REPORT_EVERY;
         }
-        return Extension.newBuilder().setLeaseToken(task.delivery.getLeaseToken()).setProgress(reports ? progress : ByteString.EMPTY);
+        return Extension.newBuilder().setLeaseToken(task.delivery.getLeaseToken()).setOverdue(isOverdue())
+                .setProgress(reports ? progress : ByteString.EMPTY);
     }
 
     /** An extension has ended. Without an answer, nobody knows which progress the server has, so the latest is sent again. */
@@ -136,13 +168,23 @@ final class Job {
         }
     }
 
-    synchronized void stopExtending() {
-        extendable = false;
+    /** The saga has withdrawn the step. A counted lease goes on as overdue, unless an older server has refused that too. */
+    synchronized void refusedBySaga(Extension extension) {
         leaseEnds = System.nanoTime() + Math.min(Time.left(leaseEnds), LAST_MINUTE);
+        if (extension.getOverdue() || concluded || !isCounted(task.delivery)) {
+            stopExtending();
+        } else if (abandonedAt == null) {
+            abandonedAt = leaseEnds;
+            extendAt = System.nanoTime();
+        }
     }
 
-    /** By the local clock. That of the cluster stands still while it has no leader. */
-    synchronized boolean isLeaseOver() {
-        return Time.isOver(leaseEnds);
+    synchronized void stopExtending() {
+        extendable = false;
+    }
+
+    /** Whether the lease or the saga's wait is over, by the local clock. That of the cluster stands still while it has no leader. */
+    synchronized boolean isTooLate() {
+        return Time.isOver(leaseEnds) || isAbandoned();
     }
 }

@@ -59,7 +59,7 @@ final class Keeper implements Runnable {
             TaskException overdue = job.hasTimedOut() ? null : job.task.cancellation.overdue();
             if (overdue != null) {
                 timeOut(job, overdue);
-            } else if (job.isLeaseOver()) {
+            } else if (job.isTooLate()) {
                 job.task.cancellation.cancel();
             }
             if (job.takeWarning()) {
@@ -107,13 +107,14 @@ final class Keeper implements Runnable {
         }
         for (int index = 0; index < batch.size(); index++) {
             Job job = batch.get(index).job;
+            Extension extension = batch.get(index).extension;
             ExtendResult result = reply.getResults(index);
-            job.extensionEnded(batch.get(index).extension, result.hasExtended());
+            job.extensionEnded(extension, result.hasExtended());
             String reason = result.getError().getReason();
             if (result.hasExtended()) {
-                job.leased(since, Wire.nanos(result.getExtended().getLeaseRemaining()));
+                job.extended(extension, since, Wire.nanos(result.getExtended().getLeaseRemaining()));
             } else if (reason.equals("SAGA_CANCELLING") || reason.equals("STEP_OVERDUE")) {
-                job.stopExtending();
+                job.refusedBySaga(extension);
             } else if (reason.equals("LEASE_LOST")) {
                 lost(job);
             }

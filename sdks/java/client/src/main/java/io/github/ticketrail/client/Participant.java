@@ -127,11 +127,6 @@ public final class Participant extends WorkerBuilder<Participant> {
     }
 
     @Override
-    QueueOrder order() {
-        return new QueueOrder.OfParticipant(queues, queue -> steps.containsKey(new Place(queue, false)));
-    }
-
-    @Override
     Function<Task, Verdict> work() {
         if (steps.isEmpty()) {
             throw new IllegalArgumentException("expected a participant with a step or an undo, but it has none");

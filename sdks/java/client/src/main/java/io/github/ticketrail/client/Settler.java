@@ -15,7 +15,7 @@ import java.util.concurrent.atomic.AtomicLong;
 /** Sends a worker's verdicts: in batches, and each until it is answered or the worker has ended. */
 final class Settler implements Runnable {
     private static final long RETRY_DELAY = 100 * Time.MILLISECOND;
-    /** A call that has failed for so long is worth a warning, and there is at most one in each period. */
+    /** How long a call fails before the worker warns, and the shortest time between two warnings. */
     private static final long WARN_AFTER = 2 * Time.SECOND;
     private static final long WARN_EVERY = 10 * Time.SECOND;
 
@@ -156,6 +156,10 @@ final class Settler implements Runnable {
             instead(job, TaskException.permanent(sent.getReject().getCode(), sent.getReject().getText()));
         } else if (reason.equals("UPGRADING") && sent.getUnavailable().hasDelay()) {
             job.revise(new Verdict(sent.toBuilder().setUnavailable(sent.getUnavailable().toBuilder().clearDelay()).build(), null));
+            waiting.add(job);
+        } else if (reason.equals("LEASE_LOST") && sent.hasAck() && job.isOverdue()) {
+            // The saga has stopped waiting, but the lease still takes a slot of its limit.
+            job.revise(Verdict.RELEASE);
             waiting.add(job);
         } else if (!reason.equals("LEASE_LOST") && (sent.hasAck() || sent.hasUnavailable())) {
             Log.LOG.log(Level.WARNING, job.task.id() + " is not settled as its handler said, and is retried: " + text);

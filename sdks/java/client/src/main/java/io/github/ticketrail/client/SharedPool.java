@@ -13,8 +13,9 @@ import org.jspecify.annotations.Nullable;
 final class SharedPool {
     private static final ThreadLocal<@Nullable Job> CURRENT = new ThreadLocal<>();
 
-    /** It is fair, so workers take turns. */
+    /** The permits. The semaphore is fair, so workers that wait for one take turns. */
     final Semaphore free;
+    final SagaPrecedence precedence = new SagaPrecedence();
     private final int size;
     private final Set<Job> holders = ConcurrentHashMap.newKeySet();
 
@@ -36,7 +37,7 @@ final class SharedPool {
         return areAll(Cancellation::isOverdue);
     }
 
-    /** Takes the connections away if handlers that hang have all of them. A permit alone would promise a connection that is not there. */
+    /** If hung handlers hold all the permits, closes their connections, which frees the permits too. */
     void reclaimIfHung() {
         if (areAll(Cancellation::isHung)) {
             for (Job job : holders) {

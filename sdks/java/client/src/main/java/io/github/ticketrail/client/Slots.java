@@ -32,7 +32,7 @@ final class Slots {
         return await(() -> room() > 0, Long.MAX_VALUE / 2) ? room() : 0;
     }
 
-    private int room() {
+    synchronized int room() {
         return Math.min(RECEIVE_MAX, Math.min(concurrency - taken, UNSETTLED_PER_HANDLER * concurrency - unsettled.size()));
     }
 

@@ -24,7 +24,7 @@ final class Threads {
         return thread;
     }
 
-    /** A worker's slots bound the threads. What comes after the end is dropped. */
+    /** An unbounded pool, since a worker's slots limit its tasks. It drops those that come after its shutdown. */
     static ExecutorService pool(ThreadFactory threads) {
         return new ThreadPoolExecutor(0, Integer.MAX_VALUE, 1, TimeUnit.MINUTES, new SynchronousQueue<>(), threads,
                 new ThreadPoolExecutor.DiscardPolicy());

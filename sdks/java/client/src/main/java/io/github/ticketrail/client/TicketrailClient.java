@@ -31,7 +31,7 @@ public final class TicketrailClient implements AutoCloseable {
     final Sharing sharing;
     final Wire wire;
     final Set<Worker> workers = ConcurrentHashMap.newKeySet();
-    /** Of workers that have ended. */
+    /** The counted leases of handlers that have outlasted their workers. */
     final Set<KeptLeases> keptLeases = ConcurrentHashMap.newKeySet();
     private final Routes routes;
 

@@ -107,7 +107,7 @@ final class VirtualThreads implements Executor {
         return isShort;
     }
 
-    /** The lock is also that of other workers, and of the SDK in other class loaders. */
+    /** Locks the scheduler itself, because other workers resize it too, even from other class loaders. */
     private void resize() {
         synchronized (scheduler) {
             int before = scheduler.getParallelism();

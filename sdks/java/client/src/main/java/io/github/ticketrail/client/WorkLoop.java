@@ -26,7 +26,7 @@ final class WorkLoop {
     static final long RETRY_DELAY = 200 * Time.MILLISECOND;
     /** How long a slot rests after its handler found something unavailable, if no breaker slows the worker down. */
     private static final long REST = Time.SECOND;
-    /** After so many unavailable results in a row, more than one key is down. */
+    /** After this many unavailable results in a row, the worker assumes that all keys are down, and its slots rest. */
     private static final int ALL_DOWN = 20;
     /** The times of a stop: for the last receive, for handlers that were told to stop, and for the last settlements. */
     private static final long LAST_RECEIVE = 2 * Time.SECOND;
@@ -36,7 +36,6 @@ final class WorkLoop {
     private final Calls calls;
     private final Wire wire;
     private final List<String> queues;
-    private final QueueOrder order;
     private final Function<Task, Verdict> work;
     private final @Nullable FutureTask<?> upkeep;
     private final ReceiveRequest.Builder request = ReceiveRequest.newBuilder();
@@ -66,8 +65,8 @@ final class WorkLoop {
         upkeep = chore == null ? null : new FutureTask<>(watched(chore), null);
         queues = List.copyOf(options.queues);
         Settings.within("a number of queues", queues.size(), 1, QUEUES);
-        order = options.order();
-        request.setNamespace(wire.namespace);
+        request.setNamespace(wire.namespace).setQueue(queues.get(0)).addAllMoreQueues(queues.subList(1, queues.size()));
+        request.setLaterStepsFirst(options instanceof Participant);
         request.setWorker(Wire.code(options.name == null ? host() + ":" + ProcessHandle.current().pid() : options.name));
         if (options.lease != null) {
             request.setLease(Wire.duration(options.lease));
@@ -80,7 +79,7 @@ final class WorkLoop {
         kept = new KeptLeases(options, slots, settler);
         handlers = new HandlerThreads(options, this::handle, this::watched);
         pool = options.pool;
-        connections = pool == null ? null : new ConnectionShare(pool);
+        connections = pool == null ? null : new ConnectionShare(pool, slots);
     }
 
     /** Makes test servers wait for the first receive, which asks for all the queues. */
@@ -193,7 +192,7 @@ final class WorkLoop {
             interruptible(null);
             Thread.interrupted();
             if (connections != null) {
-                connections.releaseUnused();
+                connections.close();
             }
         }
     }
@@ -204,8 +203,6 @@ final class WorkLoop {
         if (room == 0) {
             return null;
         }
-        List<String> names = order.next();
-        request.setQueue(names.get(0)).clearMoreQueues().addAllMoreQueues(names.subList(1, names.size()));
         return calls.receiving(request.setMaxMessages(room).build()).whenSent(this::receiveSent);
     }
 
@@ -241,7 +238,6 @@ final class WorkLoop {
         long since = sentAt + Wire.nanos(reply.getWaited());
         List<Job> jobs = reply.getDeliveriesList().stream().map(delivery -> new Job(delivery, wire, since)).toList();
         slots.admit(jobs);
-        reply.getDeliveriesList().forEach(order::received);
         handlers.start(connections == null || isStopping() ? jobs : connections.assign(jobs, this::giveBack));
     }
 
@@ -260,8 +256,9 @@ final class WorkLoop {
             }
         } finally {
             job.isRunning = false;
-            job.task.connectionFreed.complete(null);
+            // The slot comes first: other workers leave the connection to this one only if it has room.
             slots.returned(job);
+            job.task.connectionFreed.complete(null);
         }
     }
 

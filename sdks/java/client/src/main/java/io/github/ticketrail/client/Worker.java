@@ -2,7 +2,6 @@ package io.github.ticketrail.client;
 
 import java.lang.System.Logger.Level;
 import java.time.Duration;
-import java.util.List;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.Callable;
@@ -221,12 +220,6 @@ public final class Worker implements AutoCloseable {
         @Override
         @Nullable Transactions transactions() {
             return ofInbox;
-        }
-
-        @Override
-        QueueOrder order() {
-            List<String> given = List.copyOf(queues);
-            return () -> given;
         }
 
         private static Verdict limited(Task task, @Nullable Duration limit, Callable<@Nullable Object> handler) {

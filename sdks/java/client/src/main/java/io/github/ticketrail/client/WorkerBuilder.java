@@ -44,8 +44,6 @@ public abstract sealed class WorkerBuilder<B extends WorkerBuilder<B>> permits W
     /** What to do for each message, with the options as they are now. */
     abstract Function<Task, Verdict> work();
 
-    abstract QueueOrder order();
-
     /** The inbox's transactions, if all handlers run in them. */
     abstract @Nullable Transactions transactions();
 

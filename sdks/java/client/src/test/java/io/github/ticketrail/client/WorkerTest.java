@@ -2,6 +2,7 @@ package io.github.ticketrail.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.google.protobuf.ByteString;
@@ -10,7 +11,9 @@ import io.github.ticketrail.v1.Delivery;
 import io.github.ticketrail.v1.ExtendRequest;
 import io.github.ticketrail.v1.ExtendResponse;
 import io.github.ticketrail.v1.ExtendResult;
+import io.github.ticketrail.v1.Extended;
 import io.github.ticketrail.v1.Extension;
+import io.github.ticketrail.v1.ItemError;
 import io.github.ticketrail.v1.ReceiveRequest;
 import io.github.ticketrail.v1.ReceiveResponse;
 import io.github.ticketrail.v1.SettleRequest;
@@ -22,7 +25,6 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -261,21 +263,90 @@ class WorkerTest {
         Poll.until("all handlers, and their extensions", () -> all.getCount() == 0 && extended.size() == count);
     }
 
-    @Test
-    void aParticipantPrefersUndosAndLaterStepsAndStarvesNone() {
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void onlyAParticipantAsksForLaterStepsFirst(boolean isParticipant) throws Exception {
+        CompletableFuture<ReceiveRequest> first = new CompletableFuture<>();
+        node.on("Receive", bytes -> first.complete(ReceiveRequest.parseFrom(bytes)) ? null : ReceiveResponse.getDefaultInstance());
         StepHandler<String> any = (input, call) -> null;
-        QueueOrder order = node.client.participant(Inbox.memory())
-                .undo("refund", String.class, any).step("ship", String.class, any).step("charge", String.class, any).order();
-        assertEquals(List.of("refund", "charge", "ship"), order.next());
-        var step = Delivery.getDefaultInstance().getSaga().toBuilder();
-        order.received(delivery("charge", LONG).setSaga(step).build());
-        List<List<String>> later = new ArrayList<>();
-        for (int number = 2; number <= 17; number++) {
-            later.add(order.next());
-            order.received(delivery("ship", LONG).setSaga(step.clear().setStepsBefore(1)).build());
-            order.received(delivery("refund", LONG).setSaga(step.clear().setUndo(true)).build());
+        Participant participant = node.client.participant(Inbox.memory()).step("q", String.class, any).undo("refund", String.class, any);
+        (isParticipant ? participant : worker((body, task) -> null).also("refund")).start();
+        assertEquals(isParticipant, first.get().getLaterStepsFirst());
+        assertEquals(List.of("refund"), first.get().getMoreQueuesList());
+    }
+
+    /** Refuses all but overdue extensions. Returns whether each extension so far was overdue. */
+    private List<Boolean> withdrawSteps(String reason) {
+        List<Boolean> overdue = new CopyOnWriteArrayList<>();
+        node.on("Extend", bytes -> {
+            boolean isOverdue = ExtendRequest.parseFrom(bytes).getExtensions(0).getOverdue();
+            overdue.add(isOverdue);
+            return ExtendResponse.newBuilder().addResults(isOverdue
+                    ? ExtendResult.newBuilder().setExtended(Extended.newBuilder().setLeaseRemaining(Wire.duration(LONG)))
+                    : ExtendResult.newBuilder().setError(ItemError.newBuilder().setReason(reason))).build();
+        });
+        return overdue;
+    }
+
+    private static Delivery step(Duration lease, boolean isCounted) {
+        return delivery("step", lease).setLeaseCounted(isCounted).setSaga(Delivery.getDefaultInstance().getSaga()).build();
+    }
+
+    @Test
+    void aTimeoutIsReportedAtOnce() {
+        List<Boolean> overdue = withdrawSteps("");
+        ready.add(delivery("counted", LONG).setLeaseCounted(true).build());
+        worker((body, task) -> end.join()).timeout(Duration.ofSeconds(1)).start();
+        Poll.until("an overdue extension", () -> overdue.contains(true));
+    }
+
+    @Test
+    void aWithdrawnStepIsToldToStopAndReleasedWhenItReturns() {
+        List<Boolean> overdue = withdrawSteps("SAGA_CANCELLING");
+        ready.add(step(SHORT, true));
+        worker((body, task) -> {
+            Poll.until("the stop, and an overdue extension", () -> task.isStopRequested() && overdue.contains(true));
+            return end.complete("late");
+        }).start();
+        assertTrue(settlement("step").hasRelease() && end.isDone());
+    }
+
+    @Test
+    void aWithdrawnStepThatEndsInTimeIsAckedAndReleasedIfThatIsRefused() {
+        List<Boolean> overdue = withdrawSteps("STEP_OVERDUE");
+        node.on("Settle", bytes -> {
+            Settlement one = SettleRequest.parseFrom(bytes).getSettlements(0);
+            settled.put(one.getVerdictCase().name(), one);
+            var lost = SettleResult.newBuilder().setError(ItemError.newBuilder().setReason("LEASE_LOST"));
+            return SettleResponse.newBuilder().addResults(lost).build();
+        });
+        ready.add(step(LONG, true));
+        worker((body, task) -> {
+            task.progress = ByteString.copyFromUtf8("this causes an extension");
+            return end.join();
+        }).start();
+        Poll.until("an overdue extension", () -> overdue.contains(true));
+        end.complete("in time");
+        Poll.until("both verdicts", () -> settled.keySet().equals(Set.of("ACK", "RELEASE")));
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void onlyTheCountedLeaseOfAStepIsExtendedAfter20Seconds(boolean isCounted) {
+        Job job = new Job(step(LONG, isCounted), node.client.wire, System.nanoTime() - 20 * Time.SECOND);
+        assertEquals(isCounted, job.takeExtension() != null);
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void aRefusalIsFinalWithoutALimitOrFromAnOlderServer(boolean isCounted) {
+        Job job = new Job(step(SHORT, isCounted), node.client.wire, System.nanoTime() - SHORT.toNanos());
+        for (boolean isOverdue : isCounted ? List.of(false, true) : List.of(false)) {
+            Extension extension = job.takeExtension().build();
+            assertEquals(isOverdue, extension.getOverdue());
+            job.refusedBySaga(extension);
         }
-        assertEquals(List.of("charge", "refund", "ship"), later.remove(14));
-        assertFalse(later.retainAll(Set.of(List.of("refund", "ship", "charge"))));
+        assertNull(job.takeExtension());
+        assertTrue(job.conclude(Verdict.DONE) && job.settlement().hasAck());
     }
 }

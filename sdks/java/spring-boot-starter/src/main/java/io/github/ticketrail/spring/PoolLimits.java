@@ -30,7 +30,7 @@ import org.springframework.util.StringUtils;
  * own inner transactions, which would otherwise wait for each other. This needs spring-jdbc, which is optional.
  */
 final class PoolLimits {
-    /** One of so many connections is spared, and at least one. */
+    /** A tenth of the connections is left to the application, and at least one. */
     private static final int SPARE_ONE_OF = 10;
     private static final Set<Integer> BEGINS_TRANSACTION = Set.of(TransactionDefinition.PROPAGATION_REQUIRED,
             TransactionDefinition.PROPAGATION_REQUIRES_NEW, TransactionDefinition.PROPAGATION_NESTED);

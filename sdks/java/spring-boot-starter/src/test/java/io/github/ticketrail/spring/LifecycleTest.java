@@ -15,6 +15,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
+import java.util.stream.IntStream;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -121,6 +122,43 @@ class LifecycleTest {
             assertThat(begun).hasValue(3);
             end.complete(null);
             eventually().until(() -> begun.get() == 20);
+        });
+    }
+
+    static class Flooded {
+        final List<String> calls = new CopyOnWriteArrayList<>();
+
+        @SagaStep(value = "life.charge", inTransaction = true)
+        void charge() {
+            calls.add("charge");
+        }
+
+        @SagaStep(value = "life.ship", inTransaction = true)
+        void ship() {
+            calls.add("ship");
+        }
+    }
+
+    @Test
+    void begunOrdersGetConnectionsBeforeNewOnesWhichDoNotStarve() throws Exception {
+        RAIL.apply("sagas: {flood: {deadline: 15m, steps: [{name: charge, queue: life.charge}, {name: ship, queue: life.ship}]}}");
+        var saga = RAIL.client().saga("flood");
+        IntStream.range(0, 100).forEach(id -> saga.start("begun-" + id, "mug"));
+        Worker charging = RAIL.client().queue("life.charge").worker(String.class, (body, task) -> {
+            begun.incrementAndGet();
+            return null;
+        }).start();
+        try (charging) {
+            eventually().until(() -> begun.get() >= 100);
+        }
+        IntStream.range(0, 100).forEach(id -> saga.start("new-" + id, "mug"));
+        withPool(Servers.database("flooded"), 2).withBean(Flooded.class).run(context -> {
+            List<String> calls = context.getBean(Flooded.class).calls;
+            eventually().until(() -> calls.containsAll(List.of("charge", "ship")));
+            int bothWork = Math.max(calls.indexOf("charge"), calls.indexOf("ship"));
+            eventually().until(() -> calls.size() >= bothWork + 40);
+            List<String> contested = List.copyOf(calls).subList(bothWork, bothWork + 40);
+            assertThat(Collections.frequency(contested, "charge")).as("%s", contested).isBetween(2, 8);
         });
     }
 

@@ -35,7 +35,7 @@ public abstract class Hosting {
     /** Returns the inbox's transactions, if all handlers run in them. */
     public abstract @Nullable Transactions transactions(WorkerBuilder<?> builder);
 
-    /** Makes each handler of these workers need one of so many connections. */
+    /** Limits these workers together to {@code connections} running handlers. */
     public abstract void shareConnections(List<WorkerBuilder<?>> builders, int connections);
 
     /**
