@@ -33,7 +33,9 @@
 mod database;
 mod encoding;
 mod error;
+mod key;
 mod note;
+mod parked;
 mod pass;
 mod relay;
 mod row;

@@ -69,12 +69,11 @@ impl Pass {
     }
 
     /// Leaves out a destination that has refused the row at `index`: all later rows for it wait. Those before it fit.
-    pub(crate) fn leave_out(&mut self, batch: &mut Vec<Row>, index: usize) -> Option<Destination> {
-        let to = batch.get(index)?.to.clone();
+    pub(crate) fn leave_out(&mut self, batch: &mut Vec<Row>, index: usize) {
+        let Some(to) = batch.get(index).map(|row| row.to.clone()) else { return };
         let later = batch.split_off(index);
         batch.extend(later.into_iter().filter(|row| row.to != to));
-        self.left_out.insert(to.clone());
-        Some(to)
+        self.left_out.insert(to);
     }
 }
 
@@ -83,7 +82,7 @@ impl Pass {
 pub(crate) enum Verdict {
     /// The row at this index can never be sent.
     Refuse(usize),
-    /// The destination of the row at this index takes nothing for this long.
+    /// The destination of the row at this index, or only its key, takes nothing for this long.
     LeaveOut(usize, Duration),
     /// The commit is too large.
     Halve,
@@ -217,7 +216,7 @@ mod tests {
         let rows = [(1, "full"), (2, "other"), (3, "full"), (4, "full"), (5, "other"), (6, "full"), (7, "other")];
         let mut pass = Pass::new(rows.map(|(id, name)| row(id, queue(name))).into());
         let mut batch = pass.batch(5);
-        assert_eq!(pass.leave_out(&mut batch, 2), Some(queue("full")));
+        pass.leave_out(&mut batch, 2);
         assert_eq!(ids(&batch), [1, 2, 5]);
         // The commit is cut: row 1 waits for the next pass, too.
         let rest = batch.split_off(0);

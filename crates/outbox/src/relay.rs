@@ -17,6 +17,7 @@ use tokio::time::{sleep, sleep_until, timeout};
 
 use crate::database::Database;
 use crate::encoding::shown;
+use crate::parked::Parked;
 use crate::pass::{Pass, Verdict, without_place};
 use crate::row::{Destination, Row, RowKey};
 use crate::session::SILENCE;
@@ -442,7 +443,14 @@ impl Shard {
 
     /// Marks what the note names, and then sends what waits, pass after pass.
     async fn passes(&self, held: &Held, database: &Database, sent: Vec<RowKey>) -> Result<(), Error> {
-        let mut shift = Shift { held, database, unmarked: Vec::new(), left_out: HashMap::new(), said: Said::default() };
+        let mut shift = Shift {
+            held,
+            database,
+            unmarked: Vec::new(),
+            left_out: HashMap::new(),
+            parked: Parked::default(),
+            said: Said::default(),
+        };
         let sent = shift.database.known(sent).await?;
         self.mark(&mut shift, sent).await?;
         let mut stopped = self.stopped.clone();
@@ -450,8 +458,11 @@ impl Shard {
             let begun = Instant::now();
             shift.left_out.retain(|_, left| begun < left.until.max(left.said_at + SAID_AGAIN));
             let now_left_out = shift.left_out.iter().filter(|(_, left)| begun < left.until);
-            let destinations: Vec<_> = now_left_out.map(|(to, _)| to.clone()).collect();
-            let mut rows = shift.database.waiting(self.number, &destinations).await?;
+            shift.parked.release(begun);
+            let destinations: Vec<_> =
+                now_left_out.map(|(to, _)| to).chain(shift.parked.overflowing()).cloned().collect();
+            let parked: Vec<_> = shift.parked.ids().collect();
+            let mut rows = shift.database.waiting(self.number, &destinations, &parked).await?;
             self.has_worked.store(true, Ordering::Relaxed);
             let read_for = begun.elapsed();
             rows.retain(|row| !shift.unmarked.contains(&row.key));
@@ -466,7 +477,7 @@ impl Shard {
                 // Rows that are left out or locked would answer each probe.
                 let probe = self.relay.probe.filter(|_| destinations.is_empty() && shift.unmarked.is_empty());
                 let rest = self.relay.poll.saturating_sub(read_for);
-                if !self.rest(database, rest, probe).await? {
+                if !self.rest(&shift, rest, probe).await? {
                     return Ok(());
                 }
             }
@@ -474,15 +485,15 @@ impl Shard {
         }
     }
 
-    /// Waits for `time`, or until a probe finds a row. Returns false at once if the relay is asked to stop.
-    async fn rest(&self, database: &Database, time: Duration, probe: Option<Duration>) -> Result<bool, Error> {
+    /// Waits for `time`, or until a probe finds a row after the parked ones. Returns false at once if the relay is asked to stop.
+    async fn rest(&self, shift: &Shift<'_>, time: Duration, probe: Option<Duration>) -> Result<bool, Error> {
         let (end, mut stopped) = (Instant::now() + time, self.stopped.clone());
         let left = || end.saturating_duration_since(Instant::now());
         while let Some(every) = probe.filter(|every| *every < left()) {
             if !pause(&mut stopped, every).await {
                 return Ok(false);
             }
-            if database.newest(self.number..=self.number).await?.is_some() {
+            if shift.database.newest(self.number..=self.number).await? > shift.parked.ids().next_back() {
                 return Ok(true);
             }
         }
@@ -538,7 +549,11 @@ impl Shard {
             if batch.is_empty() {
                 return Ok(());
             }
-            let next = Instant::now() + self.relay.time_for(&batch);
+            shift.parked.park_followers(&mut batch);
+            if batch.is_empty() {
+                continue;
+            }
+            let begun = Instant::now();
             while !batch.is_empty() {
                 if *self.stopped.borrow() {
                     return Ok(());
@@ -560,10 +575,12 @@ impl Shard {
                         self.refuse(shift, &row, without_place(&refusal.text)).await?;
                     }
                     Verdict::LeaveOut(index, time) => {
-                        let first = batch.get(index).map(|row| row.key);
-                        if let (Some(to), Some(first)) = (pass.leave_out(&mut batch, index), first) {
-                            let is_said = self.leave_out(&mut shift.left_out, to, time, &refusal);
-                            shift.database.hold_up(first, without_place(&refusal.text), is_said).await?;
+                        let Some(row) = batch.get(index) else { return Ok(()) };
+                        if self.hold_up(shift, row, time, &refusal).await? {
+                            batch.remove(index);
+                            shift.parked.park_followers(&mut batch);
+                        } else {
+                            pass.leave_out(&mut batch, index);
                         }
                     }
                     Verdict::Halve => {
@@ -579,7 +596,7 @@ impl Shard {
                     Verdict::Lost => return Err(ticketrail_client::Error::Refused(refusal).into()),
                 }
             }
-            sleep_until(next.into()).await;
+            sleep_until((begun + self.relay.time_for(&batch)).into()).await;
         }
     }
 
@@ -592,22 +609,20 @@ impl Shard {
         batch.iter().fold(commit, |commit, row| row.add_to(commit)).send().await.map(drop)
     }
 
-    /// Notes that a queue or topic takes nothing for a while. It says so at most once a minute, and returns whether it did.
-    fn leave_out(
-        &self,
-        all: &mut HashMap<Destination, LeftOut>,
-        to: Destination,
-        time: Duration,
-        why: &Refusal,
-    ) -> bool {
-        let now = Instant::now();
-        let known = all.get(&to).filter(|known| now < known.said_at + SAID_AGAIN);
+    /// Notes that a row's destination takes nothing for a while, and says so at most once a minute. Returns true if only the row's
+    /// key is full, and the row is parked.
+    async fn hold_up(&self, shift: &mut Shift<'_>, row: &Row, time: Duration, why: &Refusal) -> Result<bool, Error> {
+        let (now, text) = (Instant::now(), without_place(&why.text));
+        let is_parked = why.key().is_some_and(|key| shift.parked.park_refused(row, key, now + time));
+        let (rows, until) = if is_parked { ("rows of one key", now) } else { ("rows", now + time) };
+        let known = shift.left_out.get(&row.to).filter(|known| now < known.said_at + SAID_AGAIN);
         let (said_at, is_said) = known.map_or((now, true), |known| (known.said_at, false));
         if is_said {
-            self.say(&format!("{to} takes no more rows, which wait: {}", without_place(&why.text)));
+            self.say(&format!("{} takes no more {rows}, which wait: {text}", row.to));
         }
-        all.insert(to, LeftOut { until: now + time, said_at });
-        is_said
+        shift.left_out.insert(row.to.clone(), LeftOut { until, said_at });
+        shift.database.hold_up(row.key, text, is_said).await?;
+        Ok(is_parked)
     }
 
     /// Deletes old rows from time to time. If that fails, only old rows stay: the others are sent all the same.
@@ -644,5 +659,6 @@ struct Shift<'a> {
     /// Rows that are sent, but could not be marked yet.
     unmarked: Vec<RowKey>,
     left_out: HashMap<Destination, LeftOut>,
+    parked: Parked,
     said: Said,
 }

@@ -9,6 +9,7 @@ use ticketrail_client::{Commit, NewEvent, NewMessage};
 
 use crate::Error;
 use crate::encoding::shown;
+use crate::key::Fields;
 
 /// The header in which a receiver finds the event id.
 const EVENT_ID: &str = "event-id";
@@ -96,7 +97,7 @@ pub(crate) struct Row {
 
 #[derive(Debug, Clone)]
 enum Content {
-    Message(NewMessage),
+    Message(NewMessage, Fields),
     Event(NewEvent),
     /// What an SDK has written.
     Change(Box<Change>),
@@ -165,7 +166,9 @@ impl Row {
                 change.map(|change| resent.fold(change, |change, (name, value)| change.with_header(name, value)));
             let (content, wrong) = match change {
                 Ok(change) => (Content::Change(Box::new(change.of_row(&uuid(event_id)))), None),
-                Err(wrong) => (Content::Message(NewMessage::default()), Some(format!("body_bytes: {wrong}"))),
+                Err(wrong) => {
+                    (Content::Message(NewMessage::default(), Fields::default()), Some(format!("body_bytes: {wrong}")))
+                }
             };
             return Ok(Self { key, to, aggregate, bytes, flaw: flaw.or(wrong), content });
         }
@@ -182,6 +185,7 @@ impl Row {
                 (Destination::Topic(topic), Content::Event(event))
             }
             None => {
+                let fields = Fields::new(&aggregate, &tags, &headers);
                 let mut message =
                     NewMessage::new(body).message_type(kind).content_type(content_type).dedup(uuid(event_id));
                 message = message.group(&aggregate);
@@ -193,7 +197,7 @@ impl Row {
                 if let Some(at) = available_at {
                     message = message.available_at(at);
                 }
-                (Destination::Queue(queue.unwrap_or_default()), Content::Message(message))
+                (Destination::Queue(queue.unwrap_or_default()), Content::Message(message, fields))
             }
         };
         Ok(Self { key, to, aggregate, bytes, flaw, content })
@@ -217,16 +221,31 @@ impl Row {
     /// Adds the row to a commit.
     pub(crate) fn add_to(&self, commit: Commit) -> Commit {
         match &self.content {
-            Content::Message(message) => commit.enqueue(self.to.name(), message.clone()),
+            Content::Message(message, _) => commit.enqueue(self.to.name(), message.clone()),
             Content::Event(event) => commit.publish(self.to.name(), event.clone()),
             Content::Change(change) => change.add_to(commit),
         }
     }
 
+    /// The values that could be its key. `None`: no key refuses such a row.
+    pub(crate) fn fields(&self) -> Option<Fields> {
+        match &self.content {
+            Content::Message(_, fields) => Some(fields.clone()),
+            Content::Event(_) => None,
+            Content::Change(_) => Some(Fields::new(&self.aggregate, &BTreeMap::new(), &BTreeMap::new())),
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn with_header(self, name: &str, value: &str) -> Self {
+        let fields = Fields::new(&self.aggregate, &BTreeMap::new(), &[(name.to_owned(), value.to_owned())].into());
+        Self { content: Content::Message(NewMessage::default(), fields), ..self }
+    }
+
     #[cfg(test)]
     pub(crate) fn for_test(id: i64, to: Destination, aggregate: &str, bytes: usize) -> Self {
         let content = match &to {
-            Destination::Queue(_) | Destination::Saga(_) => Content::Message(NewMessage::default()),
+            Destination::Queue(_) | Destination::Saga(_) => Content::Message(NewMessage::default(), Fields::default()),
             Destination::Topic(_) => Content::Event(NewEvent::default()),
         };
         Self { key: RowKey { id, event_id: [0; 16] }, to, aggregate: aggregate.to_owned(), bytes, flaw: None, content }

@@ -22,8 +22,13 @@ const SIZED: &str = "SELECT *, coalesce(octet_length(body), octet_length(body_by
 
 impl Database {
     /// The rows that wait, from the first one on. A row that is committed late may have a lower id than those before
-    /// it, so no position is remembered.
-    pub(crate) async fn waiting(&self, shard: i16, left_out: &[Destination]) -> Result<Vec<Row>, Error> {
+    /// it, so no position is remembered. The rows with the ascending ids `parked` are skipped.
+    pub(crate) async fn waiting(
+        &self,
+        shard: i16,
+        left_out: &[Destination],
+        parked: &[i64],
+    ) -> Result<Vec<Row>, Error> {
         let transaction = self.begin().await?;
         if self.check_post(&transaction).await? {
             self.adopt(&transaction, shard).await?;
@@ -32,7 +37,7 @@ impl Database {
             transaction.run("SAVEPOINT pass").await?;
         }
         let columns = Row::columns(|text| self.encoding.converted(text));
-        match first(&transaction, &columns, shard, left_out, PASS).await {
+        match first(&transaction, &columns, shard, left_out, parked, PASS).await {
             Err(error) if self.encoding == Encoding::Other && untranslatable(&error).is_some() => {}
             rows => {
                 let rows = rows?;
@@ -42,7 +47,7 @@ impl Database {
         }
         transaction.run("ROLLBACK TO pass").await?;
         let columns = Row::columns(|text| self.encoding.stored(text));
-        let stored = first(&transaction, &columns, shard, left_out, CAREFUL_PASS).await?;
+        let stored = first(&transaction, &columns, shard, left_out, parked, CAREFUL_PASS).await?;
         let rows = self.convert(&transaction, stored.iter().map(Row::read).collect::<Result<_, _>>()?).await?;
         transaction.commit().await.map(|()| rows)
     }
@@ -112,6 +117,7 @@ async fn first(
     columns: &str,
     shard: i16,
     left_out: &[Destination],
+    parked: &[i64],
     most: i64,
 ) -> Result<Vec<tokio_postgres::Row>, Error> {
     let (mut queues, mut topics) = (Vec::new(), Vec::new());
@@ -124,12 +130,23 @@ async fn first(
         queues.push(to.as_change());
     }
     // Only the index of waiting rows has this order. With `shard = $1` and the order of ids alone, PostgreSQL could take the
-    // primary key, and read all rows that were ever sent.
+    // primary key, and read all rows that were ever sent. `width_bucket` is a binary search, which `<> ALL` is not.
     let sql = format!(
         "SELECT {columns} FROM (SELECT *, sum(bytes) OVER (ORDER BY shard, id) - bytes AS bytes_before FROM \
          ({SIZED} WHERE {WAITS} AND shard BETWEEN $1 AND $1 \
          AND (queue IS NULL OR queue <> ALL ($2)) AND (topic IS NULL OR topic <> ALL ($3)) \
+         AND ($4)[width_bucket(id, $4)] IS DISTINCT FROM id \
          ORDER BY shard, id LIMIT {most}) AS first) AS summed WHERE bytes_before <= {PASS_BYTES} ORDER BY shard, id"
     );
-    transaction.query(&sql, &[(&shard, Type::INT2), (&queues, Type::TEXT_ARRAY), (&topics, Type::TEXT_ARRAY)]).await
+    transaction
+        .query(
+            &sql,
+            &[
+                (&shard, Type::INT2),
+                (&queues, Type::TEXT_ARRAY),
+                (&topics, Type::TEXT_ARRAY),
+                (&parked, Type::INT8_ARRAY),
+            ],
+        )
+        .await
 }
