@@ -37,6 +37,7 @@ pub struct ProducerBuilder {
     queue: Queue,
     unconfirmed: usize,
     unconfirmed_bytes: usize,
+    wait_for_keys: bool,
 }
 
 impl ProducerBuilder {
@@ -52,9 +53,19 @@ impl ProducerBuilder {
         self
     }
 
+    /// Whether a message waits while its key is at its `key_max_depth`. To keep their order, the messages of all other keys then
+    /// wait too. Default true.
+    ///
+    /// With false, its [`Confirm`] fails at once with [`Reason::QueueFull`], [`Refusal::key`] names the key, and later messages go
+    /// on, even those of its group. The producer still waits for a queue that is full as a whole.
+    pub fn wait_for_keys(mut self, wait: bool) -> Self {
+        self.wait_for_keys = wait;
+        self
+    }
+
     /// Starts the producer. Must be called within a Tokio runtime.
     pub fn start(self) -> Producer {
-        let Self { queue, unconfirmed, unconfirmed_bytes } = self;
+        let Self { queue, unconfirmed, unconfirmed_bytes, wait_for_keys } = self;
         let room = Arc::new(Room {
             messages: Semaphore::new(unconfirmed),
             bytes: Semaphore::new(unconfirmed_bytes),
@@ -66,6 +77,7 @@ impl ProducerBuilder {
             client: queue.client().clone(),
             namespace: queue.client().namespace().to_owned(),
             queue: queue.name().to_owned(),
+            wait_for_keys,
             queued,
             closed: false,
             gathered: Vec::new(),
@@ -86,7 +98,7 @@ impl ProducerBuilder {
 /// If the queue is full, the producer waits as long as the server says, and then tries one request at a time until there is
 /// room. A message waits until the timeout of its call ([`RetryPolicy`](crate::RetryPolicy)), and fails at once if the server
 /// names a later time: [`Refusal::retry_after`](crate::Refusal::retry_after) has it. Meanwhile [`Producer::send`] waits once
-/// too many messages are unconfirmed.
+/// too many messages are unconfirmed. One full key has the same effect, unless you turn off [`ProducerBuilder::wait_for_keys`].
 ///
 /// Messages keep their order, with two exceptions. Those that were on their way when the queue became full, the leader
 /// changed or the connection was lost may come before an earlier one that had to be sent again. And while the queue refuses only
@@ -173,7 +185,7 @@ fn gone() -> Error {
 impl Producer {
     /// Returns a builder for a producer to `queue`.
     pub fn builder(queue: &Queue) -> ProducerBuilder {
-        ProducerBuilder { queue: queue.clone(), unconfirmed: 256, unconfirmed_bytes: 16 << 20 }
+        ProducerBuilder { queue: queue.clone(), unconfirmed: 256, unconfirmed_bytes: 16 << 20, wait_for_keys: true }
     }
 
     /// Waits for room, then hands over a message. The confirmation means that the message is synced to disk on a quorum.
@@ -229,6 +241,7 @@ struct Driver {
     client: Client,
     namespace: String,
     queue: String,
+    wait_for_keys: bool,
     queued: mpsc::Receiver<Item>,
     /// Whether `queued` is closed.
     closed: bool,
@@ -436,7 +449,9 @@ impl Driver {
         let known = items.into_iter().zip(results).filter_map(|(item, result)| {
             let result = match send::item(result, position) {
                 Ok(Ok(sent)) => Ok(sent),
-                Ok(Err(refusal)) if refusal.reason == Reason::QueueFull => {
+                Ok(Err(refusal))
+                    if refusal.reason == Reason::QueueFull && (self.wait_for_keys || refusal.key().is_none()) =>
+                {
                     why = why.take().filter(has_no_room).or(Some(refusal));
                     again.push(item);
                     return None;

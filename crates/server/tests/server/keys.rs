@@ -257,6 +257,30 @@ async fn a_full_key_delays_the_others_of_a_producer_which_keeps_its_order() {
 }
 
 #[tokio::test]
+async fn a_producer_that_does_not_wait_for_keys_refuses_only_the_full_one() {
+    use ticketrail_client::{Client, NewMessage, Producer};
+    let server = start(v1::QueueSettings { key_max_depth: Some(1), ..by_seller() }).await;
+    send_for(&server, &["big"]).await;
+    let patient = Client::builder().address(&server.address).timeout(Duration::from_secs(3_600));
+    let queue = patient.connect().expect("an address").queue(QUEUE);
+    let producer = Producer::builder(&queue).unconfirmed(4).wait_for_keys(false).start();
+    let sending = tokio::spawn(async move {
+        let mut refused = Vec::new();
+        for _ in 0..20 {
+            refused.push(producer.send(NewMessage::new("").header("seller", "big")).await.expect("taken"));
+        }
+        producer.send(NewMessage::new("").header("seller", "small")).await.expect("taken").await.expect("room");
+        for confirm in refused {
+            let error = confirm.await.expect_err("a full key");
+            assert_eq!(error.refusal().and_then(|refusal| refusal.key()), Some("big"), "{error}");
+        }
+    });
+    until_async("every send has its result", async || sending.is_finished()).await;
+    sending.await.expect("the expected results");
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn a_step_says_that_its_key_holds_it() {
     use ticketrail_client::saga::{Definition, Step};
     let server = start(by_seller()).await;
