@@ -6,6 +6,9 @@
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
+use serde_json::Value;
+use ticketrail_client::outbox::Change;
+
 /// The server names a longer value by its hash.
 const KEY_BYTES: usize = 256;
 
@@ -37,9 +40,27 @@ impl Fields {
         fields
     }
 
+    /// Those of what an SDK has written. `None`: it is neither a send nor a start, so no key refuses it.
+    pub(crate) fn of_change(aggregate: &str, change: &Change) -> Option<Self> {
+        let mut fields = Self::new(aggregate, change.tags().unwrap_or(&BTreeMap::new()), change.headers()?);
+        fields.add_json(hash("input"), &serde_json::from_slice(change.input()).unwrap_or_default());
+        Some(fields)
+    }
+
     fn add(&mut self, place: u64, value: &str) {
         if !value.is_empty() {
             self.0.push(Field { place, value: hash(value), is_long: value.len() > KEY_BYTES });
+        }
+    }
+
+    /// The items of a list share one place, because each of them gives its step a key.
+    fn add_json(&mut self, place: u64, json: &Value) {
+        match json {
+            Value::String(text) => self.add(place, text),
+            Value::Number(number) => self.add(place, &number.to_string()),
+            Value::Array(items) => items.iter().for_each(|item| self.add_json(place, item)),
+            Value::Object(members) => members.iter().for_each(|(name, json)| self.add_json(hash((place, name)), json)),
+            Value::Null | Value::Bool(_) => {}
         }
     }
 }
@@ -93,5 +114,17 @@ mod tests {
             assert!(!pattern.matches(&message("small", "1")), "{key}");
             assert!(!pattern.matches(&message(&format!("{long}y"), seller)), "{key}");
         }
+    }
+
+    #[test]
+    fn a_start_has_the_keys_of_all_its_items() {
+        let start = |input: &str| {
+            let mut fields = Fields::default();
+            fields.add_json(0, &serde_json::from_str(input).expect("JSON"));
+            fields
+        };
+        let pattern = Pattern::new("42", start(r#"{"lines": [{"seller": 42}]}"#));
+        assert!(pattern.matches(&start(r#"{"lines": [{"seller": 7}, {"seller": "42"}]}"#)));
+        assert!(!pattern.matches(&start(r#"{"lines": [{"seller": 7, "count": 42}]}"#)));
     }
 }

@@ -232,7 +232,7 @@ impl Row {
         match &self.content {
             Content::Message(_, fields) => Some(fields.clone()),
             Content::Event(_) => None,
-            Content::Change(_) => Some(Fields::new(&self.aggregate, &BTreeMap::new(), &BTreeMap::new())),
+            Content::Change(change) => Fields::of_change(&self.aggregate, change),
         }
     }
 

@@ -86,6 +86,30 @@ impl Change {
         if self.0.namespace.is_empty() { "default" } else { &self.0.namespace }
     }
 
+    /// The tags of a send.
+    pub fn tags(&self) -> Option<&BTreeMap<String, String>> {
+        self.message().map(|message| &message.tags)
+    }
+
+    /// The headers of a send or a start.
+    pub fn headers(&self) -> Option<&BTreeMap<String, String>> {
+        self.message().map(|message| &message.headers).or_else(|| self.start().map(|start| &start.headers))
+    }
+
+    /// The input of a start; empty for any other change.
+    pub fn input(&self) -> &[u8] {
+        self.start().map(|start| &start.input[..]).unwrap_or_default()
+    }
+
+    fn message(&self) -> Option<&v1::NewMessage> {
+        self.0.enqueue.first()?.message.as_ref()
+    }
+
+    fn start(&self) -> Option<&v1::StartSagaRequest> {
+        let SagaChange::Start(start) = self.0.saga.first()?.change.as_ref()? else { return None };
+        Some(start)
+    }
+
     /// Counts a message's delay and time to live from when the row was written, `age` ago.
     #[must_use]
     pub fn aged(mut self, age: Duration) -> Self {

@@ -1,7 +1,10 @@
 //! The relay in front of a queue with keys.
 
-use serde_json::Value;
-use ticketrail_client::QueueConfig;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use ticketrail_client::saga::{Definition, Step};
+use ticketrail_client::{NewMessage, QueueConfig};
 use ticketrail_poll::{until_async, until_some};
 
 use crate::shop::{ROW, Shop, by_aggregate};
@@ -72,5 +75,26 @@ async fn a_full_key_with_more_rows_than_a_pass_holds_up_only_their_aggregates() 
     })
     .await;
     assert_eq!(by_aggregate(&arrived), [("a", vec!["1"]), ("b", vec!["1", "2"]), ("c", vec!["1"])].into());
+    relay.stop();
+}
+
+#[tokio::test]
+async fn sends_and_starts_of_an_sdk_pass_a_full_key() {
+    let mut shop = marketplace().await;
+    let step = Step::queue("print", "labels").key("input.seller");
+    let order = Definition::new("order").deadline(Duration::from_secs(900)).step(step);
+    shop.client.admin().put_saga_definition(order).await.expect("a definition");
+    let transaction = shop.look.transaction().await.expect("a transaction");
+    let outbox = shop.client.outbox(&transaction);
+    for (group, seller) in [("a", "big"), ("b", "big"), ("c", "small")] {
+        outbox.send("labels", NewMessage::new("").group(group).header("seller", seller)).await.expect("a row");
+    }
+    for (id, seller) in [("d", "big"), ("e", "other")] {
+        let start = shop.client.saga("order").start_bytes(id, json!({ "seller": seller }).to_string());
+        outbox.saga(start).await.expect("a row");
+    }
+    transaction.commit().await.expect("committed");
+    let relay = shop.relay("15s", &[]);
+    assert_eq!(published_up_to(&shop, "e").await, ["a", "c", "e"]);
     relay.stop();
 }
