@@ -146,7 +146,8 @@ pub(crate) fn describe(command: Command) -> Command {
 }
 
 pub(crate) fn run(args: ServeArgs) -> Result<Exit, Failure> {
-    let config = Config::load(args.config.as_deref(), args.flags.into()).map_err(|error| {
+    let loaded = Config::load_with_warnings(args.config.as_deref(), std::env::vars_os(), args.flags.into());
+    let (config, warnings) = loaded.map_err(|error| {
         Failure::usage(error.to_string(), "see `rail serve --help`, or `rail serve --print-config`")
     })?;
     if args.print_config {
@@ -155,6 +156,7 @@ pub(crate) fn run(args: ServeArgs) -> Result<Exit, Failure> {
         return Ok(Exit::Ok);
     }
     ticketrail_server::init(&config)?;
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     serve(ticketrail_server::run(config, shutdown(args.stop_with_stdin)))
 }
 

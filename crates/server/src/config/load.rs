@@ -19,6 +19,16 @@ const ENVIRONMENT: &str = "the environment";
 /// The variable, without the prefix, that contains the peers' secret itself.
 const PEER_SECRET: &str = "peer_secret";
 
+/// The keys that protect something, and what an empty value does.
+const PROTECTIONS: [(&str, &str); 6] = [
+    ("access_file", "every caller may do everything"),
+    ("tls_cert_file", "clients connect without TLS"),
+    ("tls_client_ca_file", "no client's certificate is checked"),
+    ("peers", "a new node founds a cluster of its own"),
+    ("peer_secret_file", "no secret for the peers is read from a file"),
+    ("peer_tls_cert_file", "peers connect without TLS"),
+];
+
 /// Variables with our prefix that are not for the server. They are the client's. Kubernetes also makes some for a
 /// Service with the name `ticketrail`.
 const CLIENT_VARIABLES: [&str; 14] = [
@@ -83,7 +93,16 @@ impl Config {
         environment: impl IntoIterator<Item = (OsString, OsString)>,
         overrides: Overrides,
     ) -> Result<Self, ConfigError> {
-        let mut figment = Figment::from(Serialized::defaults(Config::defaults()));
+        Self::load_with_warnings(file, environment, overrides).map(|(config, _)| config)
+    }
+
+    /// As [`Config::load_with`]. Also returns a warning for each protection that a source has turned off with an empty value.
+    pub fn load_with_warnings(
+        file: Option<&Path>,
+        environment: impl IntoIterator<Item = (OsString, OsString)>,
+        overrides: Overrides,
+    ) -> Result<(Self, Vec<String>), ConfigError> {
+        let mut figment = Figment::new();
         let file = file.map(File::read).transpose()?;
         if let Some(file) = &file {
             figment = figment.merge(file);
@@ -92,10 +111,31 @@ impl Config {
         let peer_secret = environment.take_secret()?;
         check_keys(&mut environment.values, |_| ENVIRONMENT.to_owned(), variable)?;
         let figment = figment.merge(environment).merge(Serialized::defaults(overrides));
+        let warnings = empty_protections(&figment, file.as_ref());
+        let figment = figment.join(Serialized::defaults(Config::defaults()));
         let mut config: Config = figment.extract_lossy().map_err(|error| value_error(&error, file.as_ref()))?;
         config.peer_secret = peer_secret;
         config.check()?;
-        Ok(config)
+        Ok((config, warnings))
+    }
+}
+
+/// An unset variable in a template leaves an empty value, which overrides the other sources.
+fn empty_protections(sources: &Figment, file: Option<&File>) -> Vec<String> {
+    let warning = |(key, effect): &(&str, &str)| {
+        sources.find_value(key).ok().filter(|value| value.as_str().is_some_and(|text| text.trim().is_empty()))?;
+        let (key, origin) = source_of(key, sources.find_metadata(key), file);
+        Some(format!("{key} in {origin} is empty, so {effect}; leave it out if you mean that"))
+    };
+    PROTECTIONS.iter().filter_map(warning).collect()
+}
+
+/// A key as its source writes it, and that source.
+fn source_of(key: &str, metadata: Option<&Metadata>, file: Option<&File>) -> (String, String) {
+    match (metadata, file) {
+        (Some(metadata), _) if metadata.name == ENVIRONMENT => (variable(key), ENVIRONMENT.to_owned()),
+        (Some(Metadata { source: Some(Source::File(_)), .. }), Some(file)) => (key.to_owned(), file.origin(key)),
+        (Some(_) | None, _) => (key.to_owned(), "the configuration".to_owned()),
     }
 }
 
@@ -221,11 +261,7 @@ fn known(key: &str, origin: &str, show: fn(&str) -> String) -> Result<(), Config
 fn value_error(error: &figment::Error, file: Option<&File>) -> ConfigError {
     let key = error.path.first().cloned().unwrap_or_default();
     let reason = reason(&error.kind);
-    let (key, origin) = match (&error.metadata, file) {
-        (Some(metadata), _) if metadata.name == ENVIRONMENT => (variable(&key), ENVIRONMENT.to_owned()),
-        (Some(Metadata { source: Some(Source::File(_)), .. }), Some(file)) => (key.clone(), file.origin(&key)),
-        (Some(_) | None, _) => (key, "the configuration".to_owned()),
-    };
+    let (key, origin) = source_of(&key, error.metadata.as_ref(), file);
     ConfigError::Value { key, origin, reason }
 }
 
@@ -471,5 +507,17 @@ mod tests {
             assert!(text.contains(&key.variable()), "{} has no variable", key.name);
             assert!(key.doc.len() > 10, "{} has no doc", key.name);
         }
+    }
+
+    #[test]
+    fn an_empty_value_that_turns_off_a_protection_is_named() {
+        let warnings = |name: &str| {
+            Config::load_with_warnings(None, [(name.into(), OsString::new())], Overrides::default()).expect("a configuration").1
+        };
+        for (key, effect) in PROTECTIONS {
+            let name = variable(key);
+            assert_eq!(warnings(&name), [format!("{name} in the environment is empty, so {effect}; leave it out if you mean that")]);
+        }
+        assert!(warnings("TICKETRAIL_TRACE_ENDPOINT").is_empty());
     }
 }
