@@ -219,6 +219,8 @@ impl Command {
     pub fn format(&self) -> u32 {
         // The first arm that matches counts, so among the arms for one command the newer features come first.
         let feature = match self {
+            Command::Receive(receive) if receive.later_steps_first => Feature::LaterStepsFirst,
+            Command::Commit(commit) if commit.says_overdue() => Feature::OverdueWork,
             Command::PutKeyRule(put) if put.pause_for_ms != 0 => Feature::KeyHolds,
             Command::PutKeyRule(put) if !put.more.is_empty() => Feature::KeyOperations,
             Command::StartRedrive(StartRedrive { filter: Some(DeadLetterFilter { key: Some(_), .. }), .. }) => {

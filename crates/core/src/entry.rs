@@ -6,6 +6,7 @@ use bytes::Bytes;
 use prost::Message;
 use siphasher::sip::SipHasher13;
 
+use crate::queue::receive::Receive;
 use crate::audit::AuditNote;
 use crate::command::Command;
 use crate::feature::{ENTRY_FORMATS, Feature};
@@ -110,6 +111,10 @@ impl Request {
         hasher.write(&match &request.command {
             // The node reckons other times for a repeat than for the first attempt.
             Some(Command::PutSchedule(put)) => put.as_asked().encode_to_vec(),
+            // A node drops this flag until the upgrade is finalized, which may happen between two attempts.
+            Some(Command::Receive(receive)) if receive.later_steps_first => {
+                Self::anonymous(Command::Receive(Receive { later_steps_first: false, ..receive.clone() })).encode_to_vec()
+            }
             Some(_) | None => request.encode_to_vec(),
         });
         request.id = Some(RequestId { fingerprint: hasher.finish(), ..id });

@@ -153,8 +153,10 @@ features! {
     KeyOperations = 12,
     /// A queue that a saga creates has the key settings of its namespace, and the keys of a list's items share its places.
     SagaKeys = 12,
-    /// In a queue that also has earlier steps of their definition, undos and later steps go ahead of new messages.
+    /// Undos and later steps go ahead of the earliest step of their queue, and a receive can ask for them first.
     LaterStepsFirst = 12,
+    /// An extension can say that its work is overdue.
+    OverdueWork = 12,
 }
 
 impl Feature {

@@ -193,6 +193,9 @@ pub const SAGA_REVIEW_AFTER_DEFAULT_MS: u64 = DAY_MS;
 pub const SAGA_STALLED_AFTER_MS: u64 = 60_000;
 /// What a worker has left of its lease when its saga is cancelled: enough to end what it has begun.
 pub const SAGA_LAST_LEASE_MS: u64 = 60_000;
+/// With `later_steps_first`, a queue delivers one message out of turn once so many have overtaken it, for each queue of the receive.
+/// With fewer than a saga has steps, sagas would begin faster than they end.
+pub const OVERTAKEN_PER_QUEUE: u64 = 32;
 /// Search keys of a saga: each costs a small record.
 pub const SAGA_SEARCH_KEYS: usize = 3;
 /// Events that a saga remembers: its record holds them.
@@ -252,14 +255,15 @@ pub const CREDIT_GATHER_MS: u64 = 10;
 pub const KEY_BYTES: usize = 256;
 /// Rules for single keys in one queue, and as many again for paused keys. `rail export` reads them all.
 pub const KEY_RULES: u64 = 10_000;
-/// Rules that one command changes. Each may put its key in line at every priority.
+/// The most rules that one command changes, so that its writes fit in one entry.
 pub const KEY_RULE_BATCH: usize = 500;
-/// Keys that one entry looks at after a change of their queue's settings, for the same reason.
+/// The most keys that one entry reviews after a change of their queue's settings.
 pub const KEYS_REVIEWED: usize = 250;
 /// The least time between a key's failed probe and its next one. It does not grow, because the trouble may be that of a few messages.
 pub const KEY_HOLD_MS: u64 = 200;
-/// For how long after a hold a key has one probe at a time, unless a verdict comes first. One long job must not stop its key.
-pub const KEY_PROBING_MS: u64 = 60_000;
+/// For how long after a hold a key has one probe at a time, unless a verdict comes first. It outlasts a TCP connect that
+/// gets no answer, but one long job must not stop its key.
+pub const KEY_PROBING_MS: u64 = 300_000;
 /// A key whose credit is full within this time loses much of its rate if its timer fires late.
 pub(crate) const KEY_PUNCTUAL_MS: u64 = 500;
 /// The highest weight of a key: another key waits for that many deliveries.

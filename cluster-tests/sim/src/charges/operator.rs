@@ -64,7 +64,7 @@ fn customer(rng: &mut Rng) -> String {
     format!("customer-{}", rng.below(CUSTOMERS))
 }
 
-/// Pauses two keys for a time. Nobody resumes them.
+/// Pauses two keys for a time, so their messages are delivered only if the pause ends by itself.
 async fn pause_keys(shared: &Shared, rng: &mut Rng) {
     let rule = Some(v1::KeyRule { paused: Some(true), ..Default::default() });
     let request = v1::PutKeyRuleRequest {

@@ -66,7 +66,8 @@ impl Participant {
     async fn receive(&mut self) -> Option<v1::Delivery> {
         // Each time another queue comes first, so that all get their turn.
         let mut queues = QUEUES.map(str::to_owned);
-        queues.rotate_left(usize::try_from(self.rng.below(QUEUES.len() as u64)).unwrap_or(0));
+        let first = usize::try_from(self.rng.below(QUEUES.len() as u64)).unwrap_or(0);
+        queues.rotate_left(first);
         let [queue, more_queues @ ..] = queues;
         // Without an id, a node releases the leases unless the layer of the real server tells it that they were sent.
         let request = v1::ReceiveRequest {
@@ -74,6 +75,7 @@ impl Participant {
             queue,
             more_queues: more_queues.into(),
             max_messages: 1,
+            later_steps_first: first.is_multiple_of(2),
             wait: Some(duration(WAIT)),
             lease: Some(duration(self.lease)),
             ..v1::ReceiveRequest::default()
@@ -96,6 +98,9 @@ impl Participant {
         match verdict {
             Some(verdict) => {
                 if fate == Fate::IsLate {
+                    if delivery.receive_count == 1 {
+                        self.keep_slot(delivery.lease_token.clone()).await;
+                    }
                     pass_async(self.lease + AGAIN).await;
                 }
                 let ends_it = !matches!(verdict, Verdict::Retry(_));
@@ -110,6 +115,16 @@ impl Participant {
             }
             None => pass_async(AGAIN).await,
         }
+    }
+
+    /// Extends the lease of overdue work once. If the saga has withdrawn the step, the lease then outlives it.
+    async fn keep_slot(&mut self, lease_token: Bytes) {
+        pass_async(self.lease / 2).await;
+        let extension = v1::Extension { lease_token, lease: Some(duration(self.lease)), overdue: true, ..Default::default() };
+        let request = v1::ExtendRequest { extensions: vec![extension], ..Default::default() };
+        let extend = |channel| async move { QueueServiceClient::new(channel).extend(request).await };
+        let is_answered = self.shared.nodes.ask(&mut self.rng, Duration::ZERO, extend).await.is_ok();
+        self.shared.tell(format_args!("overdue; answered: {is_answered}"));
     }
 
     /// Notes a message that must not have come, or not yet.

@@ -202,8 +202,8 @@ mod tests {
             Verdict::Retry(Retry { failure: Some(failure.clone()), delay_ms: Some(1_000) }),
             Verdict::Reject(failure),
             Verdict::Release(Release {}),
-            Verdict::Extend(Extend { lease_ms: 1_000 }),
-            Verdict::Extend(Extend { lease_ms: 0 }),
+            Verdict::Extend(Extend { lease_ms: 1_000, overdue: false }),
+            Verdict::Extend(Extend { lease_ms: 0, overdue: false }),
         ];
         assert_eq!(verdicts, expected);
         let names: Vec<_> = commit.queues.iter().map(|queue| (&*queue.namespace, &*queue.name)).collect();

@@ -23,6 +23,7 @@ pub(crate) fn receive(request: v1::ReceiveRequest) -> Result<(Receive, Duration)
         worker,
         more_queues,
         auto_ack,
+        later_steps_first,
         fences,
     } = request;
     at_most("max_bytes", "bytes", max_bytes, limits::ANSWER_BYTES_MAX as u64)?;
@@ -38,6 +39,7 @@ pub(crate) fn receive(request: v1::ReceiveRequest) -> Result<(Receive, Duration)
         lease_ms: self::lease("lease", lease)?,
         worker: field::text("worker", worker, limits::FIELD_BYTES)?,
         auto_ack,
+        later_steps_first,
     };
     Ok((receive, Duration::from_millis(wait_ms)))
 }
@@ -54,6 +56,7 @@ pub(crate) fn start(start: v1::ConsumeStart) -> Result<Receive, FieldError> {
         lease_ms: self::lease("start.lease", lease)?,
         worker: field::text("start.worker", worker, limits::FIELD_BYTES)?,
         auto_ack,
+        later_steps_first: false,
     })
 }
 

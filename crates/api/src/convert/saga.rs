@@ -235,7 +235,7 @@ pub(crate) fn phase_to_wire(phase: SagaPhase) -> v1::SagaPhase {
 
 /// What the worker of a saga's message gets beside the input. `skipped` is the time that a node for tests has skipped.
 pub(crate) fn delivery(delivery: SagaDelivery, skipped: Duration) -> v1::SagaDelivery {
-    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum, steps_before } =
+    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum } =
         delivery;
     v1::SagaDelivery {
         outputs: outputs.into_iter().map(|output| (output.step, output.output)).collect(),
@@ -243,7 +243,6 @@ pub(crate) fn delivery(delivery: SagaDelivery, skipped: Duration) -> v1::SagaDel
         repeats_since: repeats_since.map(|at| field::timestamp_of_ms(at.0)),
         repeats_until: repeats_until.map(|at| field::timestamp_of_ms(at.0)),
         input_checksum,
-        steps_before,
         skipped: (!skipped.is_zero()).then(|| field::duration(skipped)),
         ..step_of_message(message)
     }
@@ -384,7 +383,6 @@ mod tests {
             repeats_since: None,
             repeats_until: None,
             input_checksum: 7,
-            steps_before: 2,
         };
         let wire = delivery(step, Duration::ZERO);
         assert_eq!(wire.input_checksum, 7);

@@ -86,7 +86,7 @@ pub(crate) fn settlement(at: &str, part: v1::Settlement) -> Result<Settle, Field
             Verdict::Release(Release {})
         }
         Some(v1::settlement::Verdict::Extend(v1::Extend { lease })) => {
-            Verdict::Extend(Extend { lease_ms: self::lease(&format!("{at}.extend.lease"), lease)? })
+            Verdict::Extend(Extend { lease_ms: self::lease(&format!("{at}.extend.lease"), lease)?, overdue: false })
         }
         None => {
             let expected =
@@ -117,7 +117,7 @@ fn extension(at: &str, part: v1::Extension) -> Result<Settle, FieldError> {
     let lease_ms = lease(&format!("{at}.lease"), part.lease)?;
     Ok(Settle {
         token,
-        verdict: Some(Verdict::Extend(Extend { lease_ms })),
+        verdict: Some(Verdict::Extend(Extend { overdue: part.overdue, lease_ms })),
         report: report(at, part.progress, String::new())?,
     })
 }
@@ -226,7 +226,7 @@ mod tests {
         assert_eq!(one(Wire::Retry(retry(seconds(0)))).unwrap().verdict, domain(Some(0)));
         assert_eq!(one(Wire::Retry(retry(seconds(5)))).unwrap().verdict, domain(Some(5_000)));
         let extend = |lease| one(Wire::Extend(v1::Extend { lease }));
-        assert_eq!(extend(seconds(90)).unwrap().verdict, Some(Verdict::Extend(Extend { lease_ms: 90_000 })));
+        assert_eq!(extend(seconds(90)).unwrap().verdict, Some(Verdict::Extend(Extend { lease_ms: 90_000, overdue: false })));
         assert_eq!(extend(seconds(0)).unwrap_err().field, "settlements[0].extend.lease");
     }
 
@@ -283,7 +283,7 @@ mod tests {
         let part = |lease| v1::Extension { lease_token: token(), lease, ..Default::default() };
         let commit = extend(vec![part(None), part(seconds(90))]).unwrap();
         let leases: Vec<_> = commit.settle.iter().map(|s| s.verdict.clone()).collect();
-        let extend_by = |lease_ms| Some(Verdict::Extend(Extend { lease_ms }));
+        let extend_by = |lease_ms| Some(Verdict::Extend(Extend { lease_ms, overdue: false }));
         assert_eq!(leases, [extend_by(0), extend_by(90_000)]);
         assert_eq!(extend(vec![]).unwrap_err().field, "extensions");
         for wrong in [0, -5, 12 * 3_600 + 1] {

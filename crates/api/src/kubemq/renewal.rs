@@ -82,7 +82,7 @@ async fn try_renew(work: &Work, open: &Transactions, due: &[Due]) -> Result<(), 
         }
     }
     for batch in leases.chunks(limits::BATCH) {
-        let verdict = Some(Verdict::Extend(Extend { lease_ms: limits::LEASE_DEFAULT_MS }));
+        let verdict = Some(Verdict::Extend(Extend { lease_ms: limits::LEASE_DEFAULT_MS, overdue: false }));
         let settle = batch.iter().map(|(_, _, lease)| Settle {
             token: lease.token.clone(),
             verdict: verdict.clone(),

@@ -227,7 +227,7 @@ impl Work {
             lease_ms,
             worker: shortened(worker),
             auto_ack,
-            fences: Vec::new(),
+            ..Receive::default()
         };
         let deadline = self.queue.handle.now() + wait;
         loop {
@@ -285,7 +285,7 @@ impl Work {
             How::Nack => failed("NACK", Some(0)),
             How::Vanished => failed("STREAM_ENDED", None),
             How::Release => Verdict::Release(Release {}),
-            How::Extend(lease_ms) => Verdict::Extend(Extend { lease_ms: *lease_ms }),
+            How::Extend(lease_ms) => Verdict::Extend(Extend { lease_ms: *lease_ms, overdue: false }),
         };
         let settle = leases.iter().map(|lease| Settle {
             token: lease.token.clone(),

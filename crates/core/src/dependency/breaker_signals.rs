@@ -19,6 +19,13 @@ pub(crate) enum LeaseEnd<'a> {
     Expired,
 }
 
+impl<'a> LeaseEnd<'a> {
+    /// The end by a verdict, which `is_known` if it only says again that its key is unavailable.
+    pub(crate) fn settled(verdict: &'a Verdict, is_known: bool) -> Self {
+        if is_known { Self::KeyStillUnavailable(verdict) } else { Self::Settled(verdict) }
+    }
+}
+
 /// What the dependencies of a queue say to the end of a lease, once they have heard of it.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Breakers {
@@ -34,12 +41,13 @@ pub(crate) fn lease_ended(txn: &mut Txn<'_>, leased: &LeasedMessage, end: LeaseE
     let config = txn.existing_queue(leased.place.queue)?.config.clone();
     let at = Moment { now_ms: txn.header.cluster_ms, index: txn.at.index };
     let expired = Failure { code: "lease_expired".into(), text: String::new() };
+    let is_counted = leased.lease.signalled || matches!(end, LeaseEnd::KeyStillUnavailable(_));
     for name in config.dependencies() {
+        if is_counted && txn.dependency(&name)?.is_some_and(|it| it.breaker.open.is_none()) {
+            continue;
+        }
         let verdict = match end {
             LeaseEnd::Expired => None,
-            LeaseEnd::KeyStillUnavailable(_) if txn.dependency(&name)?.is_some_and(|it| it.breaker.open.is_none()) => {
-                continue;
-            }
             LeaseEnd::Settled(verdict) | LeaseEnd::KeyStillUnavailable(verdict) => Some(verdict),
         };
         let said = match verdict {

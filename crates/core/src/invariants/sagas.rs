@@ -196,13 +196,14 @@ fn check_timers(image: &Image, id: u64, saga: &SagaRecord) -> Result<(), String>
     Ok(())
 }
 
-/// Each message of a saga that can still be received is the one that the saga waits for.
+/// Each message of a saga that can still be received is the one that the saga waits for, and it waits for no abandoned one.
 fn check_messages(image: &Image) -> Result<(), String> {
     for (at, (_, message)) in image.live() {
         let Some(of) = &message.saga else { continue };
         let open = image.sagas.records.get(&of.saga).and_then(|saga| saga.open(of.at()));
         let place = open.and_then(|open| open.message).map(|place| (place.queue, place.sequence));
-        if place != Some(*at) {
+        let is_abandoned = image.leases.get(at).is_some_and(|lease| lease.abandoned);
+        if (place == Some(*at)) == is_abandoned {
             return Err(format!("the message {at:?} belongs to a saga that waits for {place:?}: {of:?}"));
         }
     }

@@ -76,6 +76,20 @@ impl Commit {
         self.settle.iter_mut().for_each(|part| part.report = None);
     }
 
+    /// Whether an extension says that its work is overdue.
+    pub fn says_overdue(&self) -> bool {
+        self.settle.iter().any(|part| matches!(part.verdict, Some(Verdict::Extend(extend)) if extend.overdue))
+    }
+
+    /// Makes those extensions plain ones.
+    pub fn drop_overdue(&mut self) {
+        for part in &mut self.settle {
+            if let Some(Verdict::Extend(extend)) = &mut part.verdict {
+                extend.overdue = false;
+            }
+        }
+    }
+
     /// Whether a settlement says that a dependency is unavailable.
     pub(crate) fn says_unavailable(&self) -> bool {
         self.settle.iter().any(|part| matches!(part.verdict, Some(Verdict::Unavailable(_))))

@@ -6,6 +6,7 @@ use crate::queue::credit::CreditRecord;
 use crate::queue::key::counters::KeyCounters;
 use crate::queue::lanes::LaneRecord;
 use crate::queue::rate::RateRecord;
+use crate::queue::step_order::StepOrderRecord;
 use crate::topic::waiting::WaitingCursor;
 
 /// A queue's counters. An entry that touches the queue writes them once.
@@ -136,6 +137,9 @@ pub(crate) struct QueueRecord {
     /// The sums over its keys; absent: it has never had one.
     #[prost(message, optional, boxed, tag = "61")]
     pub keys: Option<Box<KeyCounters>>,
+    /// Its place among the queues of sagas.
+    #[prost(message, optional, tag = "62")]
+    pub step_order: Option<StepOrderRecord>,
 }
 
 pub(crate) fn queue_key(queue: QueueId) -> Key {

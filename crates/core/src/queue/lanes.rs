@@ -79,13 +79,30 @@ pub(crate) enum LaneKind {
     Fresh,
 }
 
-impl LaneKind {
+/// How a receive chooses between the two lanes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LaneChoice {
+    /// The returned lane, but for every fourth delivery.
+    InTurn,
+    /// The fresh lane.
+    FreshFirst,
+    /// The returned lane. The receive leaves the queue when the next message is a fresh one.
+    OnlyReturned,
+}
+
+impl LaneChoice {
     /// The lane of the next delivery, by the messages in each lane and the deliveries made while neither was empty.
-    pub(crate) fn next(returned: u64, fresh: u64, contested: u64) -> Self {
-        let is_fresh_turn = contested % FRESH_TURN == FRESH_TURN - 1;
+    pub(crate) fn next(self, returned: u64, fresh: u64, contested: u64) -> LaneKind {
+        let is_fresh_turn = match self {
+            LaneChoice::InTurn => contested % FRESH_TURN == FRESH_TURN - 1,
+            LaneChoice::FreshFirst => true,
+            LaneChoice::OnlyReturned => false,
+        };
         if returned == 0 || (fresh > 0 && is_fresh_turn) { LaneKind::Fresh } else { LaneKind::Returned }
     }
+}
 
+impl LaneKind {
     /// The lane of a ready message, and its number there.
     pub(crate) fn of(place: Place, return_number: Option<u64>) -> (Self, u64) {
         return_number.map_or((LaneKind::Fresh, place.sequence), |number| (LaneKind::Returned, number))
@@ -106,8 +123,8 @@ impl LaneRecord {
     }
 
     /// The lane that the next delivery comes from.
-    pub(crate) fn next_kind(&self) -> LaneKind {
-        LaneKind::next(self.returned, self.fresh, self.turn)
+    pub(crate) fn next_kind(&self, choice: LaneChoice) -> LaneKind {
+        choice.next(self.returned, self.fresh, self.turn)
     }
 
     /// How many messages one scan of a lane reads, if `wanted` are wanted. Among deleted keys it reads only one: if it
@@ -179,16 +196,16 @@ impl QueueRecord {
         }
     }
 
-    /// The lane that the next delivery comes from. The highest priority that has a ready message goes first; within it
-    /// the returned lane, but for every fourth delivery while neither lane is empty. `None`: no message is ready.
-    pub(crate) fn next_lane(&self) -> Option<Lane> {
+    /// The lane that the next delivery comes from. The highest priority that has a ready message goes first. `None`: no
+    /// message is ready.
+    pub(crate) fn next_lane(&self, choice: LaneChoice) -> Option<Lane> {
         let ready = |lane: &&LaneRecord| lane.ready() > 0;
         let lane = if is_planted(Bug::PriorityUpsideDown) {
             self.lanes.iter().rev().find(ready)
         } else {
             self.lanes.iter().find(ready)
         }?;
-        Some((u8::try_from(lane.priority).unwrap_or(limits::PRIORITY_MAX), lane.next_kind()))
+        Some((u8::try_from(lane.priority).unwrap_or(limits::PRIORITY_MAX), lane.next_kind(choice)))
     }
 
     /// Counts a delivery of a message without a key, before it is taken out of the lane.

@@ -70,6 +70,15 @@ pub(crate) struct LeaseRecord {
     /// The key that counts it; absent: none does.
     #[prost(string, optional, tag = "17")]
     pub key: Option<String>,
+    /// Whether the breakers of its queue have counted it already, because its work is [overdue](crate::queue::overdue).
+    #[prost(bool, tag = "18")]
+    pub signalled: bool,
+    /// For how long after the deadline the worker of a withdrawn step keeps its slot.
+    #[prost(uint64, tag = "19")]
+    pub grace_ms: u64,
+    /// Whether its saga has ended the step. The lease only holds a slot.
+    #[prost(bool, tag = "20")]
+    pub abandoned: bool,
 }
 
 pub(crate) fn lease_key(queue: QueueId, sequence: u64) -> Key {
@@ -85,6 +94,16 @@ pub(crate) struct LeasedMessage {
 }
 
 impl LeaseRecord {
+    /// Until when it holds its slot, on the lease clock.
+    pub(crate) fn slot_until_ms(&self) -> u64 {
+        self.deadline_ms.saturating_add(self.grace_ms)
+    }
+
+    /// Whether the result of its work still counts at this time.
+    fn is_live(&self, now_ms: u64) -> bool {
+        self.deadline_ms > now_ms && !self.abandoned
+    }
+
     /// The message's place in `queue`.
     pub(crate) fn place(&self, queue: QueueId, sequence: u64) -> Result<Place, Fault> {
         let place = PlaceRecord { queue: queue.0, space_priority: self.space_priority, sequence };
@@ -120,11 +139,12 @@ pub(crate) fn live(txn: &mut Txn<'_>, handle: &Handle) -> Result<Option<LeaseRec
     }
     let now = txn.header.lease_ms;
     let lease = find(txn, queue, handle.place.sequence)?;
-    Ok(lease.filter(|l| l.granted_index == handle.granted_index && l.deadline_ms > now))
+    Ok(lease.filter(|l| l.granted_index == handle.granted_index && l.is_live(now)))
 }
 
-/// The message whose lease `token` proves. An expired lease settles nothing, even if no entry has ended it yet.
-pub(crate) fn prove(txn: &mut Txn<'_>, token: &[u8]) -> Result<LeasedMessage, Error> {
+/// The message whose lease `token` proves. An expired lease settles nothing, even if no entry has ended it yet. One that only
+/// holds a slot takes every verdict but an ack.
+pub(crate) fn prove(txn: &mut Txn<'_>, token: &[u8], is_ack: bool) -> Result<LeasedMessage, Error> {
     if txn.rules == Rules::FirstRelease {
         first_release::check_lease_token(token)?;
     }
@@ -142,7 +162,9 @@ pub(crate) fn prove(txn: &mut Txn<'_>, token: &[u8]) -> Result<LeasedMessage, Er
     let proven =
         txn.secret().is_some_and(|s| s.token(queue, sequence, lease.receive_count, lease.granted_index) == hash);
     let proven = proven || is_planted(Bug::AcceptOldToken);
-    let expired = lease.deadline_ms <= txn.header.lease_ms && !is_planted(Bug::AcceptExpiredToken);
+    let now_ms = txn.header.lease_ms;
+    let expired = if is_ack { !lease.is_live(now_ms) } else { lease.slot_until_ms() <= now_ms };
+    let expired = expired && !is_planted(Bug::AcceptExpiredToken);
     if !proven || expired {
         return Err(lost(Some(lease.receive_count)));
     }

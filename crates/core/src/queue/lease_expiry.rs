@@ -9,7 +9,7 @@ use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::queue::lease::{self, LeasedMessage};
 use crate::queue::retry::{self, FailedAttempt};
-use crate::queue::{hold, settle};
+use crate::queue::{hold, overdue, settle};
 use crate::rejection::invalid;
 use crate::reply::Answered;
 use crate::state::Txn;
@@ -70,7 +70,9 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Expire) -> Result<Answered, Error
             leased.lease.key = None;
         }
         let breakers = breaker_signals::lease_ended(txn, &leased, LeaseEnd::Expired)?;
-        if settle::is_unwanted(txn, &leased)? {
+        if leased.lease.slot_until_ms() > txn.header.lease_ms {
+            overdue::abandon(txn, leased)?;
+        } else if settle::is_unwanted(txn, &leased)? {
             settle::end_unwanted(txn, &leased, &FailedAttempt::lease_expired(), false)?;
         } else if breakers.is_open {
             let record = &mut txn.queue_mut(queue)?.record;

@@ -20,10 +20,11 @@ use crate::query::{MessageState, answer, size};
 use crate::queue::dead_letter::DeadLetterRecord;
 use crate::queue::key::heads;
 use crate::queue::key::turns::{self, Next};
-use crate::queue::lanes::{self, Lane, LaneKind, ReturnRecord};
+use crate::queue::lanes::{self, Lane, LaneChoice, LaneKind, ReturnRecord};
 use crate::queue::lease::{self, LeaseRecord, LeasedMessage};
 use crate::queue::message::{MessageRecord, StateRecord};
 use crate::queue::settle::Ack;
+use crate::queue::step_order::{self, Visit};
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{check_name, find, index, limit, message, message_ttl, retained_outcomes, settle};
 use crate::records::decode;
@@ -59,6 +60,9 @@ pub struct Receive {
     /// What must hold, or the receive is refused.
     #[prost(message, repeated, tag = "8")]
     pub fences: Vec<Fence>,
+    /// Whether undos and later steps come first, whatever the order of `queues`.
+    #[prost(bool, tag = "9")]
+    pub later_steps_first: bool,
 }
 
 /// The messages received. [`Query::Deliver`](crate::Query::Deliver) makes deliveries of the leases.
@@ -149,15 +153,39 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Receive) -> Result<Answered, Erro
         refuse_dependencies(txn, &queues)?;
     }
     let mut delivered = Delivered::new(command, txn.rules);
-    for id in queues {
-        let serves = txn.queue(id)?.is_some_and(|q| q.config.pause.is_none() && q.record.ready > 0);
-        if !serves {
+    if command.later_steps_first {
+        let visits = step_order::plan(txn, &queues, command.queues.len())?;
+        let made = visit(txn, command, visits.iter().copied(), &mut delivered)?;
+        step_order::note(txn, &visits, made, delivered.count)?;
+    } else {
+        visit(txn, command, queues.into_iter().map(Visit::whole), &mut delivered)?;
+    }
+    Ok(Answered::Received(delivered.received))
+}
+
+/// Whether a queue has ready messages, and is not paused.
+pub(super) fn serves(txn: &mut Txn<'_>, id: QueueId) -> Result<bool, Fault> {
+    Ok(txn.queue(id)?.is_some_and(|q| q.config.pause.is_none() && q.record.ready > 0))
+}
+
+/// Makes visits until the receive is complete. Returns how many it has made.
+fn visit(
+    txn: &mut Txn<'_>,
+    command: &Receive,
+    visits: impl Iterator<Item = Visit>,
+    delivered: &mut Delivered,
+) -> Result<usize, Error> {
+    let mut made = 0usize;
+    for visit in visits {
+        made = made.saturating_add(1);
+        let id = visit.queue;
+        if !serves(txn, id)? {
             continue;
         }
         // What was taken from the queues before this one counts too: they may share a dependency.
         bind::count_leases(txn)?;
         let (limits, before) = (limit::all(txn, id)?, delivered.count);
-        let has_room = deliver(txn, id, command, &mut delivered, limit::free(&limits))?;
+        let has_room = deliver(txn, Visit { most: visit.most.min(limit::free(&limits)), ..visit }, command, delivered)?;
         let taken = delivered.count.saturating_sub(before);
         limit::spend(txn, id, taken, delivered.received.handles.get(before..).unwrap_or_default())?;
         if txn.existing_queue(id)?.is_keyed() {
@@ -167,7 +195,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Receive) -> Result<Answered, Erro
             break;
         }
     }
-    Ok(Answered::Received(delivered.received))
+    Ok(made)
 }
 
 /// Refuses to ack messages as they are received if what they need is a dependency: it would never be heard whether that works.
@@ -288,29 +316,32 @@ impl ReadAhead {
     }
 }
 
-/// Delivers the messages of one queue, at most `free`. Returns false if the receive is complete.
+/// Delivers the messages of one queue. Returns false if the receive is complete.
 fn deliver(
     txn: &mut Txn<'_>,
-    id: QueueId,
+    visit: Visit,
     command: &Receive,
     delivered: &mut Delivered,
-    free: usize,
 ) -> Result<bool, Error> {
+    let id = visit.queue;
     let lease_ms = match command.lease_ms {
         0 => txn.existing_queue(id)?.config.lease_ms(),
         lease_ms => lease_ms,
     };
     let is_keyed = txn.existing_queue(id)?.is_keyed();
     let mut ahead = ReadAhead { queue: id, lanes: BTreeMap::new() };
-    let most = delivered.count.saturating_add(free).min(delivered.max);
+    let most = delivered.count.saturating_add(visit.most).min(delivered.max);
     while delivered.count < most {
         let next = match is_keyed {
             // A message with a key writes more than the leader has reckoned with.
             true if delivered.count > 0 && txn.is_nearly_full() => Next::Later,
-            true => turns::next(txn, id, &mut delivered.passed)?,
-            false => txn.existing_queue(id)?.record.next_lane().map_or(Next::Nothing, Next::Lane),
+            true => turns::next(txn, id, visit.lanes, &mut delivered.passed)?,
+            false => txn.existing_queue(id)?.record.next_lane(visit.lanes).map_or(Next::Nothing, Next::Lane),
         };
+        let only_returned = visit.lanes == LaneChoice::OnlyReturned;
         let (LaneEntry { place, return_number, message }, turn) = match next {
+            Next::Lane((_, LaneKind::Fresh)) if only_returned => return Ok(true),
+            Next::Key(turn) if only_returned && turn.kind == LaneKind::Fresh => return Ok(true),
             Next::Lane(lane) => (ahead.next(txn, lane, most.saturating_sub(delivered.count))?, None),
             Next::Key(turn) => {
                 (LaneEntry { place: turn.place, return_number: Some(turn.return_number), message: None }, Some(turn))
@@ -383,7 +414,7 @@ fn deliver(
 pub(crate) fn lease_next(txn: &mut Txn<'_>, id: QueueId, worker: String) -> Result<Option<LeasedMessage>, Error> {
     let command = Receive { max: 1, worker, ..Receive::default() };
     let mut delivered = Delivered::new(&command, txn.rules);
-    deliver(txn, id, &command, &mut delivered, 1)?;
+    deliver(txn, Visit::whole(id), &command, &mut delivered)?;
     let Some(handle) = delivered.received.handles.first() else { return Ok(None) };
     let key = keys::lease(id, handle.place.sequence);
     Ok(Some(LeasedMessage { place: message::place(&handle.place, &key)?, lease: txn.existing("a new lease", &key)? }))
@@ -458,6 +489,9 @@ fn grant(
         worker: worker.to_owned(),
         needs_record: message::needs_record(txn, message),
         withdrawn: false,
+        signalled: false,
+        grace_ms: 0,
+        abandoned: false,
         key,
         enqueued_at_ms: if txn.header.has(Feature::EnqueueTimeInLeases) { message.enqueued_at_ms } else { 0 },
     };

@@ -17,7 +17,7 @@ use crate::queue::message::{MessageRecord, StateRecord, StoredMessage};
 use crate::queue::report::{self, Report};
 use crate::queue::retry::{self, FailedAttempt};
 use crate::queue::transition::{Cause, apply_transition};
-use crate::queue::{dead_letter, finish, freeze, hold, index, message, message_ttl, retained_outcomes};
+use crate::queue::{dead_letter, finish, freeze, hold, index, message, message_ttl, overdue, retained_outcomes};
 use crate::rejection::{Rejection, RejectionRecord, invalid};
 use crate::state::Txn;
 use crate::time::timer::Timer;
@@ -106,6 +106,9 @@ pub struct Extend {
     /// The lease ends this many milliseconds from now, but at most 12 h after its grant; 0: the queue's lease.
     #[prost(uint64, tag = "1")]
     pub lease_ms: u64,
+    /// Whether the work should have stopped, and keeps the lease only for its slot of a `max_leased`.
+    #[prost(bool, tag = "2")]
+    pub overdue: bool,
 }
 
 /// The result of one settlement.
@@ -179,15 +182,18 @@ pub struct Extended {
 /// Carries out one settlement. Checks come in this order: the verdict, the token, the lease.
 pub(crate) fn run(txn: &mut Txn<'_>, part: &Settle) -> Result<SettleOutcome, Error> {
     let verdict = check(part)?;
-    let mut leased = lease::prove(txn, &part.token)?;
+    let mut leased = lease::prove(txn, &part.token, matches!(verdict, Verdict::Ack(_)))?;
     if let Some(report) = &part.report {
         report::keep(txn, &mut leased, report)?;
     }
     let is_known = key::hold::settled(txn, &leased, verdict)?;
-    let end = if is_known { LeaseEnd::KeyStillUnavailable(verdict) } else { LeaseEnd::Settled(verdict) };
-    let breakers = breaker_signals::lease_ended(txn, &leased, end)?;
+    let breakers = breaker_signals::lease_ended(txn, &leased, LeaseEnd::settled(verdict, is_known))?;
     Ok(match verdict {
         Verdict::Ack(output) => ack(txn, &leased, output)?,
+        Verdict::Extend(Extend { lease_ms, overdue: true }) => {
+            overdue::signal(txn, &mut leased)?;
+            extend(txn, leased, *lease_ms)?
+        }
         Verdict::Extend(_) if leased.lease.withdrawn => {
             return Err(saga::message_events::refuse_extension(txn, &leased)?.into());
         }
@@ -413,7 +419,7 @@ pub(crate) fn reject(txn: &mut Txn<'_>, leased: &LeasedMessage, failed: FailedAt
 }
 
 fn extend(txn: &mut Txn<'_>, leased: LeasedMessage, lease_ms: u64) -> Result<SettleOutcome, Fault> {
-    let LeasedMessage { place, lease } = leased;
+    let LeasedMessage { place, mut lease } = leased;
     let lease_ms = match lease_ms {
         0 => txn.existing_queue(place.queue)?.config.lease_ms(),
         lease_ms => lease_ms,
@@ -422,7 +428,12 @@ fn extend(txn: &mut Txn<'_>, leased: LeasedMessage, lease_ms: u64) -> Result<Set
     let last = lease.granted_lease_ms.saturating_add(limits::LEASE_MAX_MS);
     let deadline_ms = now.saturating_add(lease_ms).min(last);
     let extended = Extended { deadline_ms, remaining_ms: deadline_ms.saturating_sub(now) };
-    let deadline_ms = if is_planted(Bug::ExtensionForgotten) { lease.deadline_ms } else { deadline_ms };
+    // A saga waits for a withdrawn step until the lease's deadline, so that must not move.
+    let is_awaited = lease.withdrawn && !lease.abandoned;
+    if is_awaited {
+        lease.grace_ms = deadline_ms.saturating_sub(lease.deadline_ms);
+    }
+    let deadline_ms = if is_awaited || is_planted(Bug::ExtensionForgotten) { lease.deadline_ms } else { deadline_ms };
     index::replace_lease(txn, place, lease, deadline_ms);
     Ok(SettleOutcome::Extended(extended))
 }

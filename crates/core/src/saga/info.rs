@@ -452,8 +452,6 @@ pub struct SagaDelivery {
     pub repeats_until: Option<Timestamp>,
     /// Of the saga's input, also for the step of an item.
     pub input_checksum: u32,
-    /// How many steps come before this one.
-    pub steps_before: u32,
 }
 
 /// The output of a step.

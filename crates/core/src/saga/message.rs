@@ -6,16 +6,15 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::fault::{Fault, broken};
-use crate::feature::Feature;
 use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::query::{FailureInfo, MessageState, SagaDelivery, SagaMessage, SagaOutput, answer};
 use crate::queue::key::source::{self, Source};
-use crate::queue::lanes::{Lane, LaneKind};
+use crate::queue::lanes::LaneKind;
 use crate::queue::lease::LeaseRecord;
 use crate::queue::message::{Content, MessageRecord, StateRecord, StoredMessage};
 use crate::queue::retry::RetryPolicy;
 use crate::queue::transition::Cause;
-use crate::queue::{bounds, create, enqueue, finish, index, lease, message};
+use crate::queue::{bounds, create, enqueue, finish, index, lease, message, step_order};
 use crate::records::decode;
 use crate::refs::QueueRef;
 use crate::rejection::{Rejection, SagaStepRef};
@@ -82,11 +81,8 @@ pub(crate) fn send(
         saga: Some(StepOfMessage { saga: saga.number, step, undo, pivot: pivot && !undo, item }),
         ..MessageRecord::default()
     };
-    // A worker prefers the queues of undos and later steps. Within one queue, it cannot choose.
-    let earlier = if undo { Steps::first(saga.definition.steps.len()) } else { saga.graph.steps_before(step) };
-    let is_shared = earlier.iter().filter_map(|step| saga.definition.step(step)).any(|step| step.queue == name.name);
-    let lane = if is_shared && txn.header.has(Feature::LaterStepsFirst) { LaneKind::Returned } else { LaneKind::Fresh };
-    put(txn, &name, (saga.record.message_priority(undo), lane), message, |txn, source| match own_key {
+    let rank = if undo { step_order::UNDO_RANK } else { saga.graph.steps_before(step).len() };
+    put(txn, &name, saga.record.message_priority(undo), Some(rank), message, |txn, source| match own_key {
         Some(value) => Ok(source::key_of(value)),
         None => {
             Ok(source.key(&Content { headers: headers(txn, saga.number, &saga.record)?, ..Content::default() }, ""))
@@ -95,11 +91,12 @@ pub(crate) fn send(
 }
 
 /// Puts a message on a queue. Nothing stops it: neither bounds, nor a pause, nor that the queue is missing. A message over a
-/// bound is counted. `key` is asked only if the queue has `key_by`.
+/// bound is counted. Steps and undos have a `rank`. `key` is asked only if the queue has `key_by`.
 pub(crate) fn put(
     txn: &mut Txn<'_>,
     queue: &QueueRef,
-    (priority, lane): Lane,
+    priority: u8,
+    rank: Option<u32>,
     message: MessageRecord,
     key: impl FnOnce(&Txn<'_>, Source<'_>) -> Result<String, Fault>,
 ) -> Result<Place, Fault> {
@@ -113,7 +110,7 @@ pub(crate) fn put(
     }
     let message =
         MessageRecord { enqueued_at_ms: txn.header.cluster_ms, key: source::in_queue(txn, id, key)?, ..message };
-    match lane {
+    match rank.map_or(Ok(LaneKind::Fresh), |rank| step_order::admit(txn, id, rank))? {
         LaneKind::Fresh => enqueue::put_ready(txn, id, priority, message, None),
         LaneKind::Returned => enqueue::put_ahead(txn, id, priority, &message),
     }
@@ -209,7 +206,6 @@ pub(crate) fn delivery(txn: &Txn<'_>, of: &StepOfMessage, body: &[u8]) -> Result
     let started_at = Some(Timestamp(saga.record.started_ms));
     let input_checksum = input::checksum(txn, &saga, of.item.is_none().then_some(body))?;
     let (repeats_since, repeats_until) = saga.repeats(txn)?.unzip();
-    let steps_before = saga.graph.steps_before(of.step).len();
     let message = SagaMessage { step: saga.name(of.at())?, undo: of.undo, saga: saga.record.key };
     Ok(Some(SagaDelivery {
         message,
@@ -218,7 +214,6 @@ pub(crate) fn delivery(txn: &Txn<'_>, of: &StepOfMessage, body: &[u8]) -> Result
         repeats_since,
         repeats_until,
         input_checksum,
-        steps_before,
     }))
 }
 

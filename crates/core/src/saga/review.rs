@@ -10,7 +10,6 @@ use crate::fault::Fault;
 use crate::ids::{PlaceRecord, QueueId};
 use crate::keys;
 use crate::query::MessageState;
-use crate::queue::lanes::LaneKind;
 use crate::queue::message::{Content, MessageRecord};
 use crate::queue::transition::Cause;
 use crate::queue::{finish, message as stored};
@@ -54,7 +53,7 @@ pub(crate) fn ask(
     let message =
         MessageRecord { size: content.size(), content: content.encode_to_vec().into(), ..MessageRecord::default() };
     Ok(Some(
-        message::put(txn, &queue, (saga.record.message_priority(true), LaneKind::Fresh), message, |_, source| {
+        message::put(txn, &queue, saga.record.message_priority(true), None, message, |_, source| {
             Ok(source.key(&content, ""))
         })?
         .into(),

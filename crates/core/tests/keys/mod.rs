@@ -2,6 +2,8 @@
 
 mod changes;
 mod cost;
+mod order;
+mod overdue;
 mod sagas;
 mod sizes;
 

@@ -5,12 +5,12 @@ use ticketrail_core::command::{
     UseFormat,
 };
 use ticketrail_core::query::{KeyHold, KeyHoldReason, MessageState, SagaPhase};
-use ticketrail_core::reply::{SagaOutcome, SagaResult};
+use ticketrail_core::reply::{SagaOutcome, SagaResult, SettleOutcome};
 
 use super::*;
 use crate::saga_events::shop::{EVENTS, Shop, event, key, order, step};
 
-fn sends(name: &str, key: &str) -> SagaStep {
+pub(super) fn sends(name: &str, key: &str) -> SagaStep {
     SagaStep { queue: name.into(), undo: format!("{name}.undo"), key: key.into(), ..step(name) }
 }
 
@@ -18,12 +18,12 @@ fn each(list: &str, inner: SagaStep) -> Vec<SagaStep> {
     vec![SagaStep { each: list.into(), ..step("lines") }, SagaStep { parent: "lines".into(), ..inner }]
 }
 
-fn definition(steps: Vec<SagaStep>) -> SagaDefinition {
+pub(super) fn definition(steps: Vec<SagaStep>) -> SagaDefinition {
     SagaDefinition { name: "order".into(), deadline_ms: 60_000, steps, ..SagaDefinition::default() }
 }
 
 /// `label` and `label.undo` have keys.
-fn shop(steps: Vec<SagaStep>) -> Shop {
+pub(super) fn shop(steps: Vec<SagaStep>) -> Shop {
     let mut shop = Shop::empty();
     shop.creates("label", by_seller());
     shop.creates("label.undo", by_seller());
@@ -32,7 +32,7 @@ fn shop(steps: Vec<SagaStep>) -> Shop {
 }
 
 /// Starts a saga whose header says that its seller is `acme`.
-fn start(shop: &mut Shop, id: &str, input: &str) -> Result<(), Rejection> {
+pub(super) fn start(shop: &mut Shop, id: &str, input: &str) -> Result<(), Rejection> {
     let headers = [("seller".to_owned(), "acme".to_owned())].into();
     let start = StartSaga { input: input.to_owned().into(), headers, ..StartSaga::default() };
     let saga = vec![SagaChange { saga: Some(key(id)), verb: Some(SagaVerb::Start(start)) }];
@@ -47,14 +47,11 @@ fn start(shop: &mut Shop, id: &str, input: &str) -> Result<(), Rejection> {
 
 /// Gives the next message of a queue this verdict.
 fn settle(shop: &mut Shop, name: &str, verdict: Verdict) {
-    let receive = Receive { queues: vec![queue(name)], max: 1, ..Receive::default() };
-    let Answered::Received(received) = shop.does(Command::Receive(receive)) else { panic!("expected leases") };
-    let Answer::Deliveries(found) = shop.ask(&Query::Deliver(received)) else { panic!("expected deliveries") };
-    let settle = vec![Settle { token: found[0].token.clone(), verdict: Some(verdict), report: None }];
-    shop.does(Command::Commit(Commit { settle, atomic: true, ..Commit::default() }));
+    let found = shop.receives(Receive { queues: vec![queue(name)], max: 1, ..Receive::default() });
+    assert!(!matches!(shop.settles(&found[0], verdict), SettleOutcome::Rejected(_)));
 }
 
-fn output(text: &'static str) -> Verdict {
+pub(super) fn output(text: &'static str) -> Verdict {
     Verdict::Ack(Ack { output: text.into() })
 }
 
@@ -254,11 +251,16 @@ fn in_a_shared_queue_an_order_finishes_before_new_ones_begin() {
 }
 
 #[test]
-fn a_delivery_counts_the_steps_before_it_with_those_of_lists() {
+fn the_steps_of_a_list_rank_between_those_around_it() {
     let mut shop = shop([vec![sends("pay", "")], each("input", sends("label", "")), vec![sends("ship", "")]].concat());
-    assert_eq!(start(&mut shop, "o-1", "[1]"), Ok(()));
-    let counts = ["pay", "label", "ship"].map(|name| shop.works(name).remove(0).saga.expect("a step").steps_before);
-    assert_eq!(counts, [0, 1, 3]);
+    for (id, done) in [("o-1", &["pay", "label"][..]), ("o-2", &["pay"]), ("o-3", &[])] {
+        assert_eq!(start(&mut shop, id, "[1]"), Ok(()));
+        done.iter().for_each(|name| settle(&mut shop, name, output("")));
+    }
+    let queues = ["pay", "label", "ship"].map(queue).into();
+    let found = shop.receives(Receive { queues, max: 3, later_steps_first: true, ..Receive::default() });
+    let ids: Vec<_> = found.into_iter().filter_map(|one| Some(one.saga?.message.saga.id)).collect();
+    assert_eq!(ids, ["o-1", "o-2", "o-3"]);
 }
 
 #[test]

@@ -280,6 +280,7 @@ impl Model {
         let (now, at) = (self.clock.cluster, self.index);
         let queue = &self.queues[index];
         let granted = queue.message(sequence).and_then(Message::lease).map_or(0, |lease| lease.granted_index);
+        let signalled = queue.message(sequence).and_then(Message::lease).is_some_and(|lease| lease.signalled);
         let id = queue.id.unwrap_or_default();
         let mut heard = Heard::default();
         for number in self.of_queue(index) {
@@ -300,7 +301,7 @@ impl Model {
             let settings = dependency.settings;
             match &mut dependency.open {
                 _ if !counts => {}
-                None if is_about_its_key => {}
+                None if is_about_its_key || signalled => {}
                 None => {
                     if !says_nothing {
                         dependency.outcomes.push((now, signal.is_some()));
@@ -329,6 +330,18 @@ impl Model {
             }
         }
         heard
+    }
+
+    /// "The breakers of the queue count a timeout once, as unavailable."
+    pub(super) fn is_overdue(&mut self, index: usize, sequence: u64) {
+        let is_new = self.queues[index].message(sequence).and_then(Message::lease).is_some_and(|lease| !lease.signalled);
+        if is_new {
+            let failure = Failure { code: "TIMEOUT".into(), text: String::new() };
+            self.lease_ended(index, sequence, Some(&Verdict::Unavailable(Unavailable { failure, ..Unavailable::default() })));
+            if let Some(lease) = self.queues[index].message_mut(sequence).and_then(Message::lease_mut) {
+                lease.signalled = true;
+            }
+        }
     }
 
     /// The message waits until its dependency is back, and no attempt is counted.

@@ -228,8 +228,9 @@ impl Queue {
         });
         let new = ready.clone().find(|(ready, _)| ready.is_new).map(|(_, sequence)| sequence);
         let returned = ready.filter(|(ready, _)| !ready.is_new).min_by_key(|(ready, _)| ready.returned);
+        let is_probe = key.is_some_and(|name| self.keys.known[name].probing_until.is_some());
         match (returned, new) {
-            (Some(_), Some(new)) if (contested + 1).is_multiple_of(4) => Some(Next::Message(new, true)),
+            (Some(_), Some(new)) if is_probe || (contested + 1).is_multiple_of(4) => Some(Next::Message(new, true)),
             (Some((_, returned)), new) => Some(Next::Message(returned, new.is_some())),
             (None, new) => new.map(|new| Next::Message(new, false)),
         }
@@ -288,7 +289,9 @@ impl Model {
         let Some(name) = name.filter(|name| self.holds_keys && !name.is_empty()) else { return false };
         let key = queue.keys.known.entry(name.clone()).or_default();
         let is_known = key.probing_until > Some(now);
-        key.held_until = match verdict {
+        let is_timeout = matches!(verdict, Verdict::Retry(it) if it.failure.as_ref().is_some_and(|it| it.code == "TIMEOUT"));
+        let as_unavailable = Verdict::Unavailable(Default::default());
+        key.held_until = match if is_timeout { &as_unavailable } else { verdict } {
             Verdict::Unavailable(it) => {
                 key.probe = key.probe.filter(|_| is_known);
                 key.held_until.max(Some(now + it.delay_ms.max(if key.probe == Some(sequence) { 200 } else { 0 })))
@@ -297,7 +300,7 @@ impl Model {
             _ if !is_known || key.held_until > Some(now) => return false,
             Verdict::Ack(_) | Verdict::Retry(_) | Verdict::Reject(_) | Verdict::NoEffect(_) => None,
         };
-        key.probing_until = key.held_until.map(|until| until + 60_000);
+        key.probing_until = key.held_until.map(|until| until + 300_000);
         queue.review(&name, &self.clock);
         is_known && matches!(verdict, Verdict::Unavailable(it) if it.dependency.is_empty())
     }

@@ -51,6 +51,8 @@ pub(crate) struct Lease {
     pub(crate) token: Option<Bytes>,
     /// Its queue was purged while it was leased.
     pub(crate) purged: bool,
+    /// Its breakers have heard that its work is overdue.
+    pub(crate) signalled: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -158,6 +158,7 @@ impl Model {
         let Some(message) = queue.message_mut(sequence) else { return Handle::default() };
         message.receive_count += 1;
         message.state = State::Leased(Lease {
+            signalled: false,
             granted_index,
             granted_at: now,
             granted_lease: lease_now,

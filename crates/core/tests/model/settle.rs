@@ -81,7 +81,10 @@ impl Model {
             return Ok(Err(Rejection::LeaseLost(LeaseLost { receive_count: Some(receive_count) })));
         }
         let sequence = token.sequence;
-        let breakers = if let Verdict::Extend(_) = verdict {
+        let breakers = if let Verdict::Extend(extend) = verdict {
+            if extend.overdue {
+                self.is_overdue(index, sequence);
+            }
             Heard::default()
         } else {
             self.lease_ended(index, sequence, Some(verdict))

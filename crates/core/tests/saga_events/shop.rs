@@ -8,7 +8,7 @@ use ticketrail_core::command::{
 };
 use ticketrail_core::invariants::check_all;
 use ticketrail_core::query::{Delivery, Filter, MessageInfo, MessageState, QueueInfo, SagaInfo, SagaPhase};
-use ticketrail_core::reply::{Answered, EventsTaken};
+use ticketrail_core::reply::{SettleOutcome, Answered, EventsTaken};
 use ticketrail_core::{
     Answer, Effect, Entry, LogPosition, MemView, Query, Rejection, Request, Timestamp, answer, apply, limits,
 };
@@ -157,6 +157,20 @@ impl Shop {
             self.now = end.min(self.now + limits::CLOCK_STEP_MS);
             self.does(Command::Tick(Tick {}));
         }
+    }
+
+    pub(crate) fn receives(&mut self, receive: Receive) -> Vec<Delivery> {
+        let Answered::Received(received) = self.does(Command::Receive(receive)) else { panic!("expected leases") };
+        let Answer::Deliveries(found) = self.ask(&Query::Deliver(received)) else { panic!("expected deliveries") };
+        found
+    }
+
+    pub(crate) fn settles(&mut self, delivery: &Delivery, verdict: Verdict) -> SettleOutcome {
+        let settle = vec![Settle { token: delivery.token.clone(), verdict: Some(verdict), report: None }];
+        let Answered::Committed(mut done) = self.does(Command::Commit(Commit { settle, ..Commit::default() })) else {
+            panic!("expected a commit's answer")
+        };
+        done.settled.remove(0).outcome.expect("an outcome")
     }
 
     /// Receives and acks all that is ready in a queue.

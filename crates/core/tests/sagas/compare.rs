@@ -238,6 +238,9 @@ fn messages(world: &World) -> Result<(), String> {
                 continue;
             };
             let deadline = message.lease.as_ref().map(|LeaseInfo { deadline, .. }| deadline.0);
+            if deadline.is_some_and(|deadline| world.abandoned.contains(&(Some(message.id), deadline))) {
+                continue;
+            }
             shown.push((info.name.name.clone(), told.idempotency_key(), told.saga.shadow, Some(message.id), deadline));
         }
         if info.name == queue(REVIEW_QUEUE) {

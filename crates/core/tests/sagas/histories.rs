@@ -377,10 +377,10 @@ fn a_cancel_leaves_a_worker_one_minute() -> Done {
         let mut world = world(order())?;
         start(&mut world)?;
         let token = receive(&mut world, "stock.reserve")?;
-        settle(&mut world, &token, Verdict::Extend(Extend { lease_ms: 600_000 }))?;
+        settle(&mut world, &token, Verdict::Extend(Extend { lease_ms: 600_000, overdue: false }))?;
         cancel(&mut world)?;
         shows(&world, SagaPhase::Compensating, "", &[("stock", SagaStepState::Live)]);
-        let outcome = settle(&mut world, &token, Verdict::Extend(Extend { lease_ms: 600_000 }))?;
+        let outcome = settle(&mut world, &token, Verdict::Extend(Extend { lease_ms: 600_000, overdue: false }))?;
         let SettleOutcome::Rejected(record) = outcome else { panic!("the lease is extended: {outcome:?}") };
         assert!(matches!(record.rejection, Some(Rejection::SagaCancelling(_))), "{record:?}");
         world.pass(59_000)?;

@@ -33,8 +33,8 @@ pub(crate) struct Now {
     pub(crate) knows_orders: bool,
     /// It uses one in which only an operator gives up a step.
     pub(crate) gives_up_explicitly: bool,
-    /// It uses a format in which the keys of a list's items share its places.
-    pub(crate) keys_share_places: bool,
+    /// It uses a format in which the keys of a list's items share its places, and overdue work keeps its slot.
+    pub(crate) limits_running_work: bool,
 }
 
 /// How long a worker may go on when its work is not wanted any more.
@@ -138,6 +138,8 @@ pub(crate) struct Lease {
     pub(crate) token: Bytes,
     /// On the lease clock.
     pub(crate) deadline: u64,
+    /// Until when its worker keeps the slot of a withdrawn step; 0: it has not asked to.
+    pub(crate) slot_until: u64,
 }
 
 /// Where a step is in its saga.

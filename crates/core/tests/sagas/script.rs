@@ -219,7 +219,7 @@ impl ScriptRunner {
             "reject" => Verdict::Reject(failure()),
             "no-effect" => Verdict::NoEffect(failure()),
             "release" => Verdict::Release(Release {}),
-            _ => Verdict::Extend(Extend { lease_ms: 600_000 }),
+            _ => Verdict::Extend(Extend { lease_ms: 600_000, overdue: false }),
         };
         let skip = args.take_key("skip").map(|step| {
             let result = Some(StepResult::Done(Bytes::new()));

@@ -321,7 +321,7 @@ impl Story {
                 max: *max,
                 lease_ms: lease_s * 1_000,
                 auto_ack: *auto_ack,
-                fences: Vec::new(),
+                later_steps_first: world.now.limits_running_work && pick.is_multiple_of(2),
                 worker: "w1".into(),
                 ..Receive::default()
             }),
@@ -435,7 +435,7 @@ fn verdict(world: &World, worked: Worked) -> Verdict {
         Worked::NoEffect if world.now.knows_orders => Verdict::NoEffect(Failure { code: "DECLINED".into(), ..failure }),
         Worked::Reject | Worked::NoEffect => Verdict::Reject(Failure { code: "NEVER".into(), ..failure }),
         Worked::Release => Verdict::Release(Release {}),
-        Worked::Extend => Verdict::Extend(Extend { lease_ms: 40_000 }),
+        Worked::Extend => Verdict::Extend(Extend { overdue: world.now.limits_running_work && world.log.len().is_multiple_of(2), lease_ms: 40_000 }),
     }
 }
 

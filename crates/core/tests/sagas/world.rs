@@ -11,7 +11,7 @@ use ticketrail_core::command::{
 use ticketrail_core::query::{LeaseInfo, MessageInfo, MessageState, SagaFilter, SagaInfo, SagaPhase, ScheduleInfo};
 use ticketrail_core::reply::{Answered, Part, PartRefused, Received, SagaOutcome, SettleOutcome};
 use ticketrail_core::{
-    Answer, Effect, Entry, LogPosition, MemView, Query, Rejection, Request, Timestamp, Write, answer, apply,
+    Answer, Effect, Entry, LogPosition, MemView, MessageId, Query, Rejection, Request, Timestamp, Write, answer, apply,
     invariants, limits, next_due,
 };
 
@@ -48,6 +48,8 @@ pub(crate) struct World {
     pub(crate) stamp: u64,
     /// Every lease token of a saga's message.
     pub(crate) tokens: Vec<Bytes>,
+    /// The messages whose leases have outlived their steps, and the ends of those leases.
+    pub(crate) abandoned: Vec<(Option<MessageId>, u64)>,
     /// What happened, for people.
     pub(crate) transcript: Vec<String>,
     pub(crate) ledger: Ledger,
@@ -89,6 +91,7 @@ impl World {
             term: 1,
             stamp: MORNING,
             tokens: Vec::new(),
+            abandoned: Vec::new(),
             transcript: Vec::new(),
             ledger: Ledger::default(),
             met: BTreeSet::new(),
@@ -206,13 +209,13 @@ impl World {
         let Answer::Clock(clock) = self.ask(&Query::Clock)? else { return Err("expected the clock".into()) };
         let knows_orders = self.now.knows_orders || command.format() >= ORDERS_FORMAT;
         let gives_up_explicitly = self.now.gives_up_explicitly || command.format() >= GIVE_UP_FORMAT;
-        let keys_share_places = self.now.keys_share_places || command.format() >= 12;
+        let limits_running_work = self.now.limits_running_work || command.format() >= 12;
         self.now = Now {
             cluster: clock.cluster.0,
             lease: clock.lease.0,
             knows_orders,
             gives_up_explicitly,
-            keys_share_places,
+            limits_running_work,
         };
         let reply = outcome.replies.into_iter().next().ok_or("no reply")?;
         let answered = reply.map(|reply| reply.answered.unwrap_or(Answered::SessionClosed(Default::default())));
@@ -381,18 +384,19 @@ impl World {
     }
 
     /// The saga and the step whose lease a token proves.
-    fn proven(&self, token: &Bytes) -> Option<(usize, String)> {
+    fn proven(&self, token: &Bytes, verdict: &Verdict) -> Option<(usize, String)> {
         let lease_now = self.now.lease;
         (0..self.sagas.len()).find_map(|index| {
             let saga = &self.sagas[index];
             let step = saga.leased_with(token)?;
             let lease = saga.message(&step)?.lease.as_ref()?;
-            (lease.deadline > lease_now).then_some((index, step))
+            let has_slot = lease.slot_until > lease_now && !matches!(verdict, Verdict::Ack(_));
+            (lease.deadline > lease_now || has_slot).then_some((index, step))
         })
     }
 
     fn settle_unheard(&mut self, token: &Bytes, verdict: &Verdict) {
-        if let Some((index, step)) = self.proven(token) {
+        if let Some((index, step)) = self.proven(token, verdict) {
             self.carry_out(index, &step, verdict);
         }
     }
@@ -425,7 +429,7 @@ impl World {
 
     fn settle(&mut self, token: &Bytes, verdict: &Verdict, outcome: &SettleOutcome) -> Result<(), String> {
         let refusal = if let SettleOutcome::Rejected(record) = outcome { record.rejection.clone() } else { None };
-        let Some((index, step)) = self.proven(token) else {
+        let Some((index, step)) = self.proven(token, verdict) else {
             return match refusal {
                 Some(Rejection::LeaseLost(_)) => Ok(()),
                 _ => Err(format!("expected a lost lease, but got {outcome:?}")),
@@ -435,17 +439,19 @@ impl World {
         let undo = saga.live.get(&step).is_some_and(|live| live.undo);
         let was_purged = saga.message(&step).is_some_and(|message| message.is_gone);
         let key = saga.key.clone();
-        if let Verdict::Extend(_) = verdict {
+        if let Verdict::Extend(extend) = verdict {
             // "`extend` is refused (`SAGA_CANCELLING`)."
             let is_last = saga.live.get(&step).is_some_and(|live| live.is_last);
             return match (outcome, refusal) {
-                (SettleOutcome::Extended(extended), _) if !is_last => {
+                (SettleOutcome::Extended(extended), _) if !is_last || extend.overdue => {
                     if let Some(lease) = self.sagas[index].message_mut(&step).and_then(|message| message.lease.as_mut())
                     {
-                        lease.deadline = extended.deadline_ms;
+                        let end = if is_last { &mut lease.slot_until } else { &mut lease.deadline };
+*end = extended.deadline_ms;
                     }
                     Ok(())
                 }
+                _ if extend.overdue => Err(format!("expected that overdue work keeps its lease, but got {outcome:?}")),
                 (_, Some(Rejection::SagaCancelling(_))) if is_last && saga.phase != SagaPhase::Running => Ok(()),
                 // "Its time is over": but the saga goes on.
                 (_, Some(Rejection::SagaStepOverdue(_))) if is_last && saga.phase == SagaPhase::Running => Ok(()),
@@ -506,7 +512,7 @@ impl World {
             compare::equal("outputs", &compare::outputs(saga, &message.step, message.undo), &told.outputs)?;
             self.ledger.delivered(&message.saga, &message.step, message.undo);
             self.tokens.push(delivery.token.clone());
-            let lease = Lease { token: delivery.token.clone(), deadline: self.now.lease + delivery.remaining_ms };
+            let lease = Lease { token: delivery.token.clone(), deadline: self.now.lease + delivery.remaining_ms, slot_until: 0 };
             let now = self.now;
             self.sagas[index].is_leased(&message.step, lease, now);
         }
@@ -528,6 +534,13 @@ impl World {
             });
             if let Some((index, step)) = found {
                 let (now, budget) = (self.now, self.budget(&self.sagas[index], &step));
+                if let Some(message) = self.sagas[index].message(&step)
+                    && let Some(lease) = message.lease.as_ref().filter(|lease| lease.slot_until > now.lease)
+                {
+                    // Its worker is not heard from again. `keys::overdue` has the verdicts that may follow.
+                    self.tokens.retain(|token| *token != lease.token);
+                    self.abandoned.push((message.id, lease.slot_until));
+                }
                 self.sagas[index].attempt_fails(&step, "", now);
                 self.sagas[index].is_unacked(&step, Unacked::Failed, budget, now);
             }

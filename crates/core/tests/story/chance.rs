@@ -177,7 +177,7 @@ pub(super) fn message() -> impl Strategy<Value = NewMessage> {
 
 pub(super) fn verdict() -> impl Strategy<Value = Verdict> {
     let failure = (0u8..3, 0usize..20).prop_map(|(code, text)| Failure {
-        code: ["", "timeout", "declined"][code as usize].into(),
+        code: ["", "TIMEOUT", "declined"][code as usize].into(),
         text: "x".repeat(text),
     });
     let failure_again = failure.clone();
@@ -194,7 +194,7 @@ pub(super) fn verdict() -> impl Strategy<Value = Verdict> {
             let dependency = ["gateway", "nobody"].get(of as usize).copied().unwrap_or_default().into();
             Verdict::Unavailable(Unavailable { dependency, failure, delay_ms: 0 })
         }),
-        2 => extend.prop_map(|lease_ms| Verdict::Extend(Extend { lease_ms })),
+        2 => extend.prop_map(|lease_ms| Verdict::Extend(Extend { lease_ms, overdue: false })),
     ]
 }
 

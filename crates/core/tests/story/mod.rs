@@ -369,7 +369,7 @@ impl Memory {
                 lease_ms: *lease_ms,
                 worker: format!("w{worker}"),
                 auto_ack: *auto_ack,
-                fences: Vec::new(),
+                ..Receive::default()
             }),
             Act::SetNamespace(pick, settings, auto_create) => Command::SetNamespace(SetNamespace {
                 namespace: queue(*pick).namespace,
@@ -501,7 +501,12 @@ impl Memory {
             .into(),
             Which::Malformed(length) => vec![1; length as usize % 37].into(),
         };
-        Some(Settle { token, verdict: Some(settling.verdict.clone()), report: None })
+        let mut verdict = settling.verdict.clone();
+        if let Verdict::Extend(extend) = &mut verdict {
+            // Half of them, once that does not raise the format.
+            extend.overdue = machine.model.holds_keys && self.tokens.len().is_multiple_of(2);
+        }
+        Some(Settle { token, verdict: Some(verdict), report: None })
     }
 
     fn expire(&self, machine: &Machine, others: u8) -> Expire {

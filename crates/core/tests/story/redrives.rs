@@ -83,7 +83,7 @@ pub(super) fn redrive_act() -> impl Strategy<Value = RedriveAct> {
     let destination = prop_oneof![9 => Just(""), 1 => Just("mail"), 1 => Just("missing"), 1 => Just("orders")];
     let only = prop_oneof![
         12 => Just(Only::All),
-        2 => prop_oneof![Just("timeout"), Just("declined"), Just(LEASE_EXPIRED)].prop_map(Only::Code),
+        2 => prop_oneof![Just("TIMEOUT"), Just("declined"), Just(LEASE_EXPIRED)].prop_map(Only::Code),
         1 => (1i32..5).prop_map(Only::Reason),
         1 => (1u8..4).prop_map(Only::Group),
         1 => (0u8..6).prop_map(Only::Source),

@@ -114,7 +114,7 @@ impl ScriptRunner {
                 lease_ms: args.take_key("lease").map_or(Ok(0), millis)?,
                 worker: args.take_key("worker").unwrap_or_default().into(),
                 auto_ack: args.take_key("auto_ack") == Some("yes"),
-                fences: Vec::new(),
+                ..Receive::default()
             }),
             "set_namespace" => Command::SetNamespace(SetNamespace {
                 namespace: need(args, "a namespace")?.into(),
@@ -202,7 +202,7 @@ impl ScriptRunner {
                 Verdict::Unavailable(Unavailable { dependency, failure, delay_ms })
             }
             "release" => Verdict::Release(Release {}),
-            _ => Verdict::Extend(Extend { lease_ms: args.take_key("lease").map_or(Ok(0), millis)? }),
+            _ => Verdict::Extend(Extend { overdue: args.take_key("overdue") == Some("yes"), lease_ms: args.take_key("lease").map_or(Ok(0), millis)? }),
         };
         let mut settle = Vec::new();
         while let Some(lease) = args.next_pos() {

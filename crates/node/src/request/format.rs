@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketrail_core::command::{RecordChange, UseFormat};
+use ticketrail_core::command::{Receive, RecordChange, UseFormat};
 use ticketrail_core::{Command, Fault, Feature, GroupId, Query};
 use tokio::time::{sleep, timeout_at};
 
@@ -49,15 +49,22 @@ impl Shared {
         }
     }
 
-    /// Drops the progress and the stack traces of settlements until the cluster's format can hold them. SDKs add those by themselves,
-    /// so a refusal would keep workers from settling in the middle of an upgrade.
+    /// Drops the progress, the stack traces and `overdue` from settlements until the cluster's format can hold them. SDKs add those by
+    /// themselves, so a refusal would keep workers from settling in the middle of an upgrade.
     pub(crate) fn drop_unknown_reports(&self, command: &mut Command) -> Result<(), CallError> {
-        if let Command::Commit(commit) = command
-            && commit.has_reports()
-            && !Feature::Reports.is_in(self.entry_format()?)
-        {
+        let Command::Commit(commit) = command else { return Ok(()) };
+        if commit.has_reports() && !Feature::Reports.is_in(self.entry_format()?) {
             commit.drop_reports();
         }
+        if commit.says_overdue() && !Feature::OverdueWork.is_in(self.entry_format()?) {
+            commit.drop_overdue();
+        }
+        Ok(())
+    }
+
+    /// Drops `later_steps_first` from a receive, for the same reason.
+    pub(crate) fn drop_unknown_order(&self, receive: &mut Receive) -> Result<(), CallError> {
+        receive.later_steps_first = receive.later_steps_first && Feature::LaterStepsFirst.is_in(self.entry_format()?);
         Ok(())
     }
 

@@ -85,6 +85,7 @@ impl Shared {
         let _in_progress = Arc::clone(&self.receiving);
         self.ensure_serving()?;
         Self::check_receive(&call.receive)?;
+        self.drop_unknown_order(&mut call.receive)?;
         if !call.receive.fences.is_empty() {
             let format = Command::Receive(call.receive.clone()).format();
             self.check_format(format).await.map_err(|error| self.final_error(error, call.repeat))?;

@@ -34,7 +34,7 @@ async fn an_extended_lease_runs_on() {
     let mut call = receive("orders", 1, 0);
     call.receive.lease_ms = 1_000;
     let got = rig.receive_call(call).await.expect("a receive").deliveries;
-    let extend = Verdict::Extend(Extend { lease_ms: 30_000 });
+    let extend = Verdict::Extend(Extend { lease_ms: 30_000, overdue: false });
     assert!(matches!(rig.settle(&got[0], extend).await, SettleOutcome::Extended(_)));
     assert_eq!(rig.receive("orders", 1_600).await.len(), 0);
     assert!(matches!(rig.ack(&got[0]).await, SettleOutcome::Acked(_)));

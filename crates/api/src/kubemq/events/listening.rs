@@ -96,7 +96,7 @@ pub(in crate::kubemq) async fn serve(
         lease_ms: 0,
         worker: shortened(client_id),
         auto_ack: !is_stored,
-        fences: Vec::new(),
+        ..Receive::default()
     };
     let (leases, outbox) = (OnTheWay::new(work.queue.handle.clone()), Outbox::default());
     let listening = Listening {

@@ -1,5 +1,5 @@
-//! A worker holds a key with the verdict `unavailable`. When the hold is over, one message at a time probes whether the key works again,
-//! so that a key whose calls fail slowly does not take all workers.
+//! A worker holds a key with the verdict `unavailable`, or with a timeout. When the hold is over, one message at a time probes whether the
+//! key works again, so that a key whose calls fail slowly does not take all workers.
 
 use crate::fault::Fault;
 use crate::feature::Feature;
@@ -10,6 +10,9 @@ use crate::queue::lease::{LeaseRecord, LeasedMessage};
 use crate::queue::settle::Verdict;
 use crate::state::Txn;
 use crate::state::header::Header;
+
+/// The code with which the SDKs retry work that has timed out.
+pub(crate) const TIMEOUT: &str = "TIMEOUT";
 
 /// The hold of a key, or the probing that follows it.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -50,24 +53,25 @@ pub(crate) fn key_of<'a>(header: &Header, lease: &'a LeaseRecord) -> Option<&'a 
 /// Tells a key the verdict on one of its messages, before the lease ends. Returns whether it only says again that the key is unavailable.
 pub(crate) fn settled(txn: &mut Txn<'_>, leased: &LeasedMessage, verdict: &Verdict) -> Result<bool, Fault> {
     let Some(name) = key_of(&txn.header, &leased.lease) else { return Ok(false) };
-    let unavailable = match verdict {
-        Verdict::Unavailable(unavailable) => Some(unavailable),
+    let delay_ms = match verdict {
+        Verdict::Unavailable(unavailable) => Some(unavailable.delay_ms),
+        Verdict::Retry(retry) if retry.failure.as_ref().is_some_and(|failure| failure.code == TIMEOUT) => Some(0),
         Verdict::Ack(_) | Verdict::Retry(_) | Verdict::Reject(_) | Verdict::NoEffect(_) => None,
         Verdict::Release(_) | Verdict::Extend(_) => return Ok(false),
     };
     let (now_ms, mut key) = (txn.header.cluster_ms, KeyState::load(txn, leased.place.queue, name)?);
     let before = key.record.hold.and_then(|hold| hold.at(now_ms));
-    key.record.hold = match (before, unavailable) {
+    key.record.hold = match (before, delay_ms) {
         (Some(hold), None) if hold.is_probing || is_planted(Bug::KeyHoldLifted) => None,
         // During a hold, this is the answer to a call that began before it.
         (_, None) => return Ok(false),
-        (_, Some(unavailable)) => {
+        (_, Some(delay_ms)) => {
             let hold = before.unwrap_or_default();
             let least_ms = if hold.probe == Some(leased.place.sequence) { limits::KEY_HOLD_MS } else { 0 };
-            let until_ms = hold.until_ms.max(now_ms.saturating_add(unavailable.delay_ms.max(least_ms)));
+            let until_ms = hold.until_ms.max(now_ms.saturating_add(delay_ms.max(least_ms)));
             Some(KeyHoldRecord { until_ms, ..hold })
         }
     };
     key.review(txn)?;
-    Ok(before.is_some() && unavailable.is_some_and(|unavailable| unavailable.dependency.is_empty()))
+    Ok(before.is_some() && matches!(verdict, Verdict::Unavailable(unavailable) if unavailable.dependency.is_empty()))
 }

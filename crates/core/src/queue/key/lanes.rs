@@ -8,7 +8,7 @@ use crate::fault::{Fault, broken};
 use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::keys::{self, Builder, Key, Tag, rank};
 use crate::queue::key::record::{KeyState, record_key};
-use crate::queue::lanes::LaneKind;
+use crate::queue::lanes::{LaneChoice, LaneKind};
 use crate::queue::message::StateRecord;
 use crate::records::decode;
 use crate::saga::instance::counted;
@@ -88,8 +88,8 @@ impl KeyLanes {
     }
 
     /// The lane that the next delivery comes from.
-    pub(super) fn next_kind(&self) -> LaneKind {
-        LaneKind::next(self.returned.count, self.fresh.count, self.contested)
+    pub(super) fn next_kind(&self, choice: LaneChoice) -> LaneKind {
+        choice.next(self.returned.count, self.fresh.count, self.contested)
     }
 }
 

@@ -9,7 +9,7 @@ use crate::planted::{Bug, is_planted};
 use crate::queue::counters::QueueRecord;
 use crate::queue::key::lanes::KeyLanes;
 use crate::queue::key::record::{KeyState, record_key};
-use crate::queue::lanes::{Lane, LaneKind, LaneRecord};
+use crate::queue::lanes::{Lane, LaneChoice, LaneKind, LaneRecord};
 use crate::queue::{index, message};
 use crate::state::Txn;
 
@@ -132,7 +132,7 @@ pub(crate) struct Turn {
 }
 
 /// Finds the next delivery. Keys that a lower limit holds by now leave the line on the way, and are counted in `passed`.
-pub(crate) fn next(txn: &mut Txn<'_>, queue: QueueId, passed: &mut usize) -> Result<Next, Fault> {
+pub(crate) fn next(txn: &mut Txn<'_>, queue: QueueId, choice: LaneChoice, passed: &mut usize) -> Result<Next, Fault> {
     while *passed < limits::RECEIVE_TURNS {
         let record = &txn.existing_queue(queue)?.record;
         let priorities = record.lanes.iter().filter_map(|lane| u8::try_from(lane.priority).ok());
@@ -143,12 +143,12 @@ pub(crate) fn next(txn: &mut Txn<'_>, queue: QueueId, passed: &mut usize) -> Res
             return Ok(Next::Nothing);
         };
         if older.ready() > 0 && (turns.count == 0 || turns.older_is_next) {
-            return Ok(Next::Lane((priority, older.next_kind())));
+            return Ok(Next::Lane((priority, older.next_kind(choice))));
         }
         if let Some(name) = first_in_line(txn, queue, priority, turns)? {
             let key = KeyState::load(txn, queue, &name)?;
             if key.room(txn.header.lease_ms).is_ok() {
-                return Turn::of(txn, key, priority).map(Box::new).map(Next::Key);
+                return Turn::of(txn, key, priority, choice).map(Box::new).map(Next::Key);
             }
             key.review(txn)?;
         }
@@ -176,9 +176,10 @@ fn first_in_line(txn: &mut Txn<'_>, queue: QueueId, priority: u8, turns: TurnsRe
 }
 
 impl Turn {
-    fn of(txn: &mut Txn<'_>, mut key: KeyState, priority: u8) -> Result<Self, Fault> {
+    fn of(txn: &mut Txn<'_>, mut key: KeyState, priority: u8, choice: LaneChoice) -> Result<Self, Fault> {
         let mut lanes = *key.lanes(priority)?;
-        let kind = lanes.next_kind();
+        // A message that has come back may fail for a reason of its own, and would then keep its key held.
+        let kind = lanes.next_kind(if key.record.hold.is_some() { LaneChoice::FreshFirst } else { choice });
         let lane = *lanes.lane(kind);
         let (number, entry) = key.first(txn, priority, kind, lane)?;
         if number != lane.head {

@@ -48,7 +48,7 @@ impl Saga {
     /// The key of each item. In a story, all steps whose `key` reads the item have the same one.
     pub(super) fn item_keys(&self, each: &str, list: &[Json], now: Now) -> Vec<Option<Json>> {
         let field = self.inner(each).find_map(|step| step.key.strip_prefix("item."));
-        let field = field.filter(|_| now.keys_share_places && list.len() > OPEN_ITEMS);
+        let field = field.filter(|_| now.limits_running_work && list.len() > OPEN_ITEMS);
         field.into_iter().flat_map(|field| list.iter().map(|item| item.clone().get(field))).collect()
     }
 

@@ -229,7 +229,7 @@ fn to_delivery(message: pb::PolledMessage) -> Result<Delivery, String> {
 }
 
 fn of_saga(delivery: SagaDelivery) -> pb::SagaStep {
-    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum, steps_before } =
+    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum } =
         delivery;
     let SagaMessage { saga, step, undo } = message;
     let outputs = outputs.into_iter().map(|SagaOutput { step, output }| pb::SagaOutput { step, output });
@@ -248,7 +248,6 @@ fn of_saga(delivery: SagaDelivery) -> pb::SagaStep {
         repeats_since_ms,
         repeats_until_ms,
         input_checksum,
-        steps_before,
     }
 }
 
@@ -264,7 +263,6 @@ fn to_saga(work: pb::SagaStep) -> SagaDelivery {
         repeats_since_ms,
         repeats_until_ms,
         input_checksum,
-        steps_before,
     } = work;
     let outputs = outputs.into_iter().map(|pb::SagaOutput { step, output }| SagaOutput { step, output });
     let saga = SagaKey { namespace, definition, id, shadow: false };
@@ -277,7 +275,6 @@ fn to_saga(work: pb::SagaStep) -> SagaDelivery {
         repeats_since,
         repeats_until,
         input_checksum,
-        steps_before,
     }
 }
 
@@ -363,7 +360,6 @@ mod tests {
             repeats_since,
             repeats_until,
             input_checksum: 7,
-            steps_before: 2,
         };
         let sent = Delivery { saga: Some(step), ..delivery(None) };
         assert_eq!(to_delivery(of_delivery(sent.clone())), Ok(sent));

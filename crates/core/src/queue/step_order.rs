@@ -1,0 +1,104 @@
+//! The order of a receive with `later_steps_first`: undos, then the steps with the most steps before them.
+//!
+//! A queue has the rank of the earliest step that was ever sent to it. Later steps go to its returned lane, which has the rank of the
+//! latest one. So a queue with only one step keeps its messages in the fresh lane, where they cost least.
+
+use std::cmp::Reverse;
+
+use crate::fault::Fault;
+use crate::feature::Feature;
+use crate::ids::QueueId;
+use crate::limits;
+use crate::queue::lanes::{LaneChoice, LaneKind};
+use crate::queue::receive;
+use crate::state::Txn;
+
+/// The rank of an undo. That of a step is the number of steps before it.
+pub(crate) const UNDO_RANK: u32 = u32::MAX;
+
+/// Where a queue stands in this order.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct StepOrderRecord {
+    /// The lowest rank that was sent to it; absent: no saga has used it.
+    #[prost(uint32, optional, tag = "1")]
+    lowest_rank: Option<u32>,
+    /// The highest such rank.
+    #[prost(uint32, tag = "2")]
+    highest_rank: u32,
+    /// Deliveries that went ahead of it since a receive last reached it.
+    #[prost(uint64, tag = "3")]
+    overtaken: u64,
+    /// The same for its later steps.
+    #[prost(uint64, tag = "4")]
+    later_steps_overtaken: u64,
+}
+
+/// Notes the rank of a saga's message. Returns the lane that it joins.
+pub(crate) fn admit(txn: &mut Txn<'_>, queue: QueueId, rank: u32) -> Result<LaneKind, Fault> {
+    if !txn.header.has(Feature::LaterStepsFirst) {
+        return Ok(LaneKind::Fresh);
+    }
+    let order = txn.queue_mut(queue)?.record.step_order.get_or_insert_default();
+    let lowest = order.lowest_rank.unwrap_or(rank).min(rank);
+    (order.lowest_rank, order.highest_rank) = (Some(lowest), order.highest_rank.max(rank));
+    Ok(if rank > lowest { LaneKind::Returned } else { LaneKind::Fresh })
+}
+
+/// One visit of a receive to a queue.
+#[derive(Clone, Copy)]
+pub(crate) struct Visit {
+    pub queue: QueueId,
+    pub lanes: LaneChoice,
+    /// The most messages that it takes.
+    pub most: usize,
+}
+
+impl Visit {
+    /// Takes all that the queue delivers, in its usual order.
+    pub(crate) fn whole(queue: QueueId) -> Self {
+        Self { queue, lanes: LaneChoice::InTurn, most: usize::MAX }
+    }
+}
+
+/// The visits to `queues`, in order. The receive names `named` queues, with those that do not exist.
+pub(crate) fn plan(txn: &mut Txn<'_>, queues: &[QueueId], named: usize) -> Result<Vec<Visit>, Fault> {
+    let patience = limits::OVERTAKEN_PER_QUEUE.saturating_mul(u64::try_from(named).unwrap_or(u64::MAX));
+    let (mut starving, mut ranked) = (Vec::new(), Vec::new());
+    for &queue in queues {
+        if !receive::serves(txn, queue)? {
+            continue;
+        }
+        let order = txn.existing_queue(queue)?.record.step_order.unwrap_or_default();
+        let mut add = |rank: u32, overtaken: u64, lanes, lanes_if_starving| {
+            ranked.push((Reverse((rank, overtaken)), Visit { lanes, ..Visit::whole(queue) }));
+            if overtaken >= patience {
+                starving.push(Visit { queue, lanes: lanes_if_starving, most: 1 });
+            }
+        };
+        if order.highest_rank > order.lowest_rank() {
+            add(order.highest_rank, order.later_steps_overtaken, LaneChoice::OnlyReturned, LaneChoice::OnlyReturned);
+            add(order.lowest_rank(), order.overtaken, LaneChoice::InTurn, LaneChoice::FreshFirst);
+        } else {
+            add(order.lowest_rank(), order.overtaken, LaneChoice::InTurn, LaneChoice::InTurn);
+        }
+    }
+    ranked.sort_by_key(|(precedence, _)| *precedence);
+    Ok(starving.into_iter().chain(ranked.into_iter().map(|(_, visit)| visit)).collect())
+}
+
+/// Notes that a receive has got `delivered` messages in the first `made` of its `visits`.
+pub(crate) fn note(txn: &mut Txn<'_>, visits: &[Visit], made: usize, delivered: usize) -> Result<(), Fault> {
+    let delivered = u64::try_from(delivered).unwrap_or(u64::MAX);
+    // Backwards, because a starving queue has two visits, and the first counts.
+    for (number, visit) in visits.iter().enumerate().rev() {
+        let before = txn.existing_queue(visit.queue)?.record.step_order.unwrap_or_default();
+        let mut order = before;
+        let overtaken =
+            if visit.lanes == LaneChoice::OnlyReturned { &mut order.later_steps_overtaken } else { &mut order.overtaken };
+        *overtaken = if number < made { 0 } else { overtaken.saturating_add(delivered) };
+        if order != before {
+            txn.queue_mut(visit.queue)?.record.step_order = Some(order);
+        }
+    }
+    Ok(())
+}

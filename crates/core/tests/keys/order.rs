@@ -1,0 +1,85 @@
+//! Receives with `later_steps_first`.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use ticketrail_core::command::{Failure, SagaDefinition, SagaStep, StartSaga, SagaChange, SagaKey, SagaVerb};
+
+use super::sagas::{definition, output};
+use super::*;
+use crate::saga_events::shop::{Shop, key, step};
+
+/// Starts sagas of a definition that is named after the queues of its steps, a letter for each. Their undos go to `u`.
+fn flood(shop: &mut Shop, queues: &str, count: usize) {
+    let sends = |(number, name): (usize, char)| SagaStep { queue: name.into(), undo: "u".into(), ..step(&format!("s{number}")) };
+    let steps = queues.chars().enumerate().map(sends).collect();
+    shop.puts(SagaDefinition { name: queues.into(), ..definition(steps) }).expect("a definition");
+    let start = |number| SagaChange {
+        saga: Some(SagaKey { definition: queues.into(), ..key(&format!("{queues}-{number}")) }),
+        verb: Some(SagaVerb::Start(StartSaga::default())),
+    };
+    shop.does(Command::Commit(Commit { saga: (0..count).map(start).collect(), atomic: true, ..Commit::default() }));
+}
+
+fn receive(shop: &mut Shop, queues: &str, max: usize) -> Vec<Delivery> {
+    let queues = BTreeSet::from_iter(queues.chars()).iter().map(|name| queue(&name.to_string())).collect();
+    shop.receives(Receive { queues, max: max as u32, later_steps_first: true, ..Receive::default() })
+}
+
+/// The saga's id and the step.
+fn step_of(delivery: &Delivery) -> (String, String) {
+    let message = &delivery.saga.as_ref().expect("a step").message;
+    (message.saga.id.clone(), message.step.clone())
+}
+
+#[test]
+fn a_begun_order_waits_for_at_most_twice_the_concurrency() {
+    let floods: [&[&str]; 6] = [&["abcdefgh"], &["aaaaaaaa"], &["ababab"], &["abcdea"], &["bc", "ab"], &["abcde", "ff"]];
+    for definitions in floods {
+        for (concurrency, has_keys) in [(1, false), (2, true), (8, false)] {
+            let (mut shop, queues) = (Shop::empty(), definitions.concat() + "u");
+            if has_keys {
+                shop.creates("a", by_seller());
+            }
+            definitions.iter().for_each(|queues| flood(&mut shop, queues, 60));
+            let (mut running, mut waiting_since, mut jobs) = (VecDeque::new(), BTreeMap::new(), 0usize);
+            while jobs < 150 {
+                for delivery in receive(&mut shop, &queues, concurrency - running.len()) {
+                    waiting_since.remove(&step_of(&delivery).0);
+                    running.push_back(delivery);
+                    jobs += 1;
+                }
+                let longest = waiting_since.values().map(|since| jobs - since).max().unwrap_or(0);
+                assert!(longest <= 2 * concurrency, "{definitions:?}, {concurrency} at a time: {waiting_since:?} at {jobs}");
+                let done = running.pop_front().expect("a job");
+                let (id, step) = step_of(&done);
+                let fails = id.ends_with('3') && step == "s1";
+                shop.settles(&done, if fails { Verdict::Reject(Failure::default()) } else { output("") });
+                let last = format!("s{}", id.find('-').expect("a number") - 1);
+                if fails || (step != last && done.saga.is_some_and(|of| !of.message.undo)) {
+                    waiting_since.insert(id, jobs);
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn queues_of_the_same_rank_take_turns() {
+    let mut shop = Shop::empty();
+    ["a", "b", "c"].iter().for_each(|queues| flood(&mut shop, queues, 5));
+    let order: Vec<_> = (0..5).map(|_| step_of(&receive(&mut shop, "abc", 1)[0]).0).collect();
+    assert_eq!(order, ["a-0", "b-0", "c-0", "a-1", "b-1"]);
+}
+
+#[test]
+fn new_orders_do_not_starve_behind_later_steps() {
+    for (queues, expected) in [("ab", vec![64]), ("aa", vec![32, 65])] {
+        let mut shop = Shop::empty();
+        flood(&mut shop, queues, 80);
+        for delivery in receive(&mut shop, "a", 70) {
+            shop.settles(&delivery, output(""));
+        }
+        let first_steps = (0..70).filter(|_| step_of(&receive(&mut shop, queues, 1)[0]).1 == "s0");
+        assert_eq!(first_steps.collect::<Vec<_>>(), expected);
+    }
+}
