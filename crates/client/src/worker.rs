@@ -371,8 +371,10 @@ impl Worker {
         self
     }
 
-    /// For work that a restart would not end, such as a request to a slow service in [`TaskContext::run_to_end`]. While all
-    /// handlers hang, the worker is stalled, but does not end. When it is asked to stop, overdue work has the drain time too. Then
+    /// For work that a restart would not end, such as a request to a slow service in [`TaskContext::run_to_end`]. Overdue work
+    /// keeps a counted lease, but no longer counts towards the concurrency, and the worker never ends because of it.
+    ///
+    /// When it is asked to stop, overdue work has the drain time too. Then
     /// all work is dropped and its messages are settled, even if a `max_leased` counts their leases.
     pub fn outlast_hangs(mut self) -> Self {
         self.outlasts_hangs = true;

@@ -90,7 +90,7 @@ impl Pattern {
 
     pub(crate) fn matches(&self, Fields(fields): &Fields) -> bool {
         match self {
-            Self::AllOf(Fields(wanted)) => wanted.iter().all(|field| fields.contains(field)),
+            Self::AllOf(Fields(wanted)) => !wanted.is_empty() && wanted.iter().all(|field| fields.contains(field)),
             Self::OnlyIn(places) => fields.iter().all(|field| places.contains(&field.place)),
         }
     }

@@ -40,7 +40,7 @@ const TEXT: usize = 512;
 /// How long a settlement waits for its handler to be dropped. A handler that blocks its thread cannot be.
 const DROPPING: Duration = Duration::from_secs(1);
 /// How long the user's runtime may take to begin a handler.
-const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a worker sets for all its handlers.
 #[derive(Debug, Clone, Copy)]
@@ -112,7 +112,7 @@ impl Drop for Job<'_> {
 }
 
 impl<'a> Job<'a> {
-    async fn run(mut self, mut place: Place) -> Ended {
+    async fn run(mut self, place: Place) -> Ended {
         let mut slot = match self.slot().await {
             Ok(Some(slot)) => slot,
             Ok(None) => return self.release().await,
@@ -133,7 +133,10 @@ impl<'a> Job<'a> {
         }
         let may_run = !matches!(attended, Err(Interruption::NotBegun | Interruption::Lost));
         let mut is_overdue = matches!(attended, Err(Interruption::Overdue(_)));
-        if self.delivery.is_counted && may_run && (!handler.has_ended() || self.context.has_work())
+        let lingers = self.delivery.is_counted && may_run && (!handler.has_ended() || self.context.has_work());
+        // The limit that counts such work also bounds it, so it need not keep other messages from this worker.
+        let mut held = (!(lingers && self.shared.options.outlasts_hangs)).then_some((slot, place));
+        if lingers
             // Few jobs need this large future.
             && let Err(lost) = Box::pin(self.linger(&mut handler)).await
         {
@@ -150,7 +153,7 @@ impl<'a> Job<'a> {
         self.rest = shared.slots.after(&self.delivery, error, self.context.delay());
         // A commit may wait for room. The ack of a step brings the next step, which should come before new sagas.
         let receive_waits = self.delivery.saga.is_some() || matches!(attended, Ok(Ok(Output { commit: Some(_), .. })));
-        if handler.has_ended() && self.rest.is_zero() && (place.may_prefetch() || !receive_waits) {
+        if let Some((_, place)) = &mut held && handler.has_ended() && self.rest.is_zero() && (place.may_prefetch() || !receive_waits) {
             place.settles();
         }
         let _blocked = if matches!(attended, Err(Interruption::NotBegun)) {
@@ -261,7 +264,7 @@ impl<'a> Job<'a> {
         let (id, text) = (&delivery.message.id, "its work still runs, so it keeps its lease, which a limit counts");
         tracing::warn!(queue = delivery.message.queue, message_id = id, "a handler was told to stop, but {text}");
         shared.warnings.say(&format!("{id}: {text}"));
-        let _blocked = shared.health.block(Blockage::Overdue);
+        let _blocked = (!ends_with_drain).then(|| shared.health.block(Blockage::Overdue));
         shared.lingering.send_modify(|jobs| *jobs += usize::from(!ends_with_drain));
         let kept =
             match tokio::time::timeout(hung_after(shared.options.timeout.unwrap_or_default()), &mut keeping).await {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use super::TaskError;
+use super::job::BEGIN_TIMEOUT;
 use crate::{Delivery, retry, test_clock};
 
 /// How long a slot rests by default after a dependency was unavailable.
@@ -58,9 +59,11 @@ impl Slots {
         Self { free: Semaphore::new(count), connections, resume_at, unavailable_in_a_row: AtomicU64::new(0), address }
     }
 
-    /// Waits for a free slot. `None`: the worker pauses, so the message should go to another one.
+    /// Waits for a free slot. `None`: the worker pauses or gets no connection in time, so the message should go to another one.
     pub(super) async fn acquire(&self) -> Option<Slot<'_>> {
-        let slot = Slot { _place: self.free.acquire().await.ok()?, connection: self.connection().await };
+        let place = self.free.acquire().await.ok()?;
+        let connection = tokio::time::timeout(BEGIN_TIMEOUT, self.connection()).await.ok()?;
+        let slot = Slot { _place: place, connection };
         self.pause_left().is_zero().then_some(slot)
     }
 

@@ -184,6 +184,20 @@ fn retry_after_holds_only_the_key_of_its_message() {
 }
 
 #[test]
+fn an_overdue_request_leaves_the_rest_of_its_limit_to_others() {
+    let (server, service) = (Server::start(&[]), TcpListener::bind("127.0.0.1:0").expect("a port"));
+    service.set_nonblocking(true).expect("set");
+    server.rail(&["queue", "create", "jobs", "--max-leased", "2"]).ends(0);
+    let url = format!("http://{}/", service.local_addr().expect("an address"));
+    let _worker = Background::rail(&server, &["work", "jobs", "--url", &url, "--time-limit", "200ms"]);
+    let _open = ["first", "second"].map(|body| {
+        send(&server, &json!({"body": body}));
+        poll(DEADLINE, || Ok(service.accept().ok())).expect("a request")
+    });
+    assert_eq!(counted(&server, "jobs", "leased", 2)["ready"], 0);
+}
+
+#[test]
 fn a_request_keeps_a_counted_lease_while_its_connection_is_open() {
     let (server, service) = (Server::start(&[]), TcpListener::bind("127.0.0.1:0").expect("a port"));
     service.set_nonblocking(true).expect("set");
