@@ -155,10 +155,12 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Receive) -> Result<Answered, Erro
     let mut delivered = Delivered::new(command, txn.rules);
     if command.later_steps_first {
         let visits = step_order::plan(txn, &queues, command.queues.len())?;
-        let made = visit(txn, command, visits.iter().copied(), &mut delivered)?;
-        step_order::note(txn, &visits, made, delivered.count)?;
+        let taken: Result<Vec<_>, _> = visits.iter().map(|visit| take(txn, command, *visit, &mut delivered)).collect();
+        step_order::note(txn, &visits, &taken?)?;
     } else {
-        visit(txn, command, queues.into_iter().map(Visit::whole), &mut delivered)?;
+        for id in queues {
+ take(txn, command, Visit::whole(id), &mut delivered)?;
+ }
     }
     Ok(Answered::Received(delivered.received))
 }
@@ -168,34 +170,22 @@ pub(super) fn serves(txn: &mut Txn<'_>, id: QueueId) -> Result<bool, Fault> {
     Ok(txn.queue(id)?.is_some_and(|q| q.config.pause.is_none() && q.record.ready > 0))
 }
 
-/// Makes visits until the receive is complete. Returns how many it has made.
-fn visit(
-    txn: &mut Txn<'_>,
-    command: &Receive,
-    visits: impl Iterator<Item = Visit>,
-    delivered: &mut Delivered,
-) -> Result<usize, Error> {
-    let mut made = 0usize;
-    for visit in visits {
-        made = made.saturating_add(1);
-        let id = visit.queue;
-        if !serves(txn, id)? {
-            continue;
-        }
-        // What was taken from the queues before this one counts too: they may share a dependency.
-        bind::count_leases(txn)?;
-        let (limits, before) = (limit::all(txn, id)?, delivered.count);
-        let has_room = deliver(txn, Visit { most: visit.most.min(limit::free(&limits)), ..visit }, command, delivered)?;
-        let taken = delivered.count.saturating_sub(before);
-        limit::spend(txn, id, taken, delivered.received.handles.get(before..).unwrap_or_default())?;
-        if txn.existing_queue(id)?.is_keyed() {
-            heads::advance(txn, id)?;
-        }
-        if !has_room {
-            break;
-        }
+/// Takes what a visit may take. Returns how many messages that were.
+fn take(txn: &mut Txn<'_>, command: &Receive, visit: Visit, delivered: &mut Delivered) -> Result<usize, Error> {
+    let id = visit.queue;
+    if !(delivered.has_room && serves(txn, id)?) {
+        return Ok(0);
     }
-    Ok(made)
+    // What was taken from the queues before this one counts too: they may share a dependency.
+    bind::count_leases(txn)?;
+    let (most, before) = (visit.most.min(limit::free(&limit::all(txn, id)?)), delivered.count);
+    delivered.has_room = deliver(txn, Visit { most, ..visit }, command, delivered)?;
+    let taken = delivered.count.saturating_sub(before);
+    limit::spend(txn, id, taken, delivered.received.handles.get(before..).unwrap_or_default())?;
+    if txn.existing_queue(id)?.is_keyed() {
+        heads::advance(txn, id)?;
+    }
+    Ok(taken)
 }
 
 /// Refuses to ack messages as they are received if what they need is a dependency: it would never be heard whether that works.
@@ -223,6 +213,8 @@ struct Delivered {
     expired: usize,
     /// Turns of keys that it has passed over.
     passed: usize,
+    /// Whether it goes on to another queue.
+    has_room: bool,
 }
 
 impl Delivered {
@@ -233,7 +225,7 @@ impl Delivered {
         };
         let max_bytes = if command.max_bytes == 0 { default_bytes } else { command.max_bytes };
         let max = usize::try_from(command.max).unwrap_or(limits::BATCH).min(limits::BATCH);
-        Self { received: Received::default(), count: 0, max, bytes, max_bytes, expired: 0, passed: 0 }
+        Self { received: Received::default(), count: 0, max, bytes, max_bytes, expired: 0, passed: 0, has_room: true }
     }
 
     /// Whether a message that takes `bytes` of the answer fits. The first message always does.

@@ -1,7 +1,7 @@
 //! The order of a receive with `later_steps_first`: undos, then the steps with the most steps before them.
 //!
-//! A queue has the rank of the earliest step that was ever sent to it. Later steps go to its returned lane, which has the rank of the
-//! latest one. So a queue with only one step keeps its messages in the fresh lane, where they cost least.
+//! A queue has the rank of the earliest step that was sent to it since it was empty. Later steps go to its returned lane, which has the
+//! rank of the latest one. So a queue with only one step keeps its messages in the fresh lane, where they cost least.
 
 use std::cmp::Reverse;
 
@@ -25,7 +25,7 @@ pub(crate) struct StepOrderRecord {
     /// The highest such rank.
     #[prost(uint32, tag = "2")]
     highest_rank: u32,
-    /// Deliveries that went ahead of it since a receive last reached it.
+    /// Deliveries that went ahead of it since it last delivered.
     #[prost(uint64, tag = "3")]
     overtaken: u64,
     /// The same for its later steps.
@@ -38,7 +38,12 @@ pub(crate) fn admit(txn: &mut Txn<'_>, queue: QueueId, rank: u32) -> Result<Lane
     if !txn.header.has(Feature::LaterStepsFirst) {
         return Ok(LaneKind::Fresh);
     }
-    let order = txn.queue_mut(queue)?.record.step_order.get_or_insert_default();
+    let record = &mut txn.queue_mut(queue)?.record;
+    // Definitions change. An undo does not reset the ranks, or it would stand among the steps that follow it.
+    if record.ready == 0 && rank != UNDO_RANK {
+        record.step_order = None;
+    }
+    let order = record.step_order.get_or_insert_default();
     let lowest = order.lowest_rank.unwrap_or(rank).min(rank);
     (order.lowest_rank, order.highest_rank) = (Some(lowest), order.highest_rank.max(rank));
     Ok(if rank > lowest { LaneKind::Returned } else { LaneKind::Fresh })
@@ -86,16 +91,17 @@ pub(crate) fn plan(txn: &mut Txn<'_>, queues: &[QueueId], named: usize) -> Resul
     Ok(starving.into_iter().chain(ranked.into_iter().map(|(_, visit)| visit)).collect())
 }
 
-/// Notes that a receive has got `delivered` messages in the first `made` of its `visits`.
-pub(crate) fn note(txn: &mut Txn<'_>, visits: &[Visit], made: usize, delivered: usize) -> Result<(), Fault> {
-    let delivered = u64::try_from(delivered).unwrap_or(u64::MAX);
+/// Notes what a receive has got: `taken` has the count of each visit. A visit that got nothing was overtaken too, since
+/// earlier ones may have used up a shared limit.
+pub(crate) fn note(txn: &mut Txn<'_>, visits: &[Visit], taken: &[usize]) -> Result<(), Fault> {
+    let delivered = u64::try_from(taken.iter().sum::<usize>()).unwrap_or(u64::MAX);
     // Backwards, because a starving queue has two visits, and the first counts.
-    for (number, visit) in visits.iter().enumerate().rev() {
+    for (visit, count) in visits.iter().zip(taken).rev() {
         let before = txn.existing_queue(visit.queue)?.record.step_order.unwrap_or_default();
         let mut order = before;
         let overtaken =
             if visit.lanes == LaneChoice::OnlyReturned { &mut order.later_steps_overtaken } else { &mut order.overtaken };
-        *overtaken = if number < made { 0 } else { overtaken.saturating_add(delivered) };
+        *overtaken = if *count > 0 { 0 } else { overtaken.saturating_add(delivered) };
         if order != before {
             txn.queue_mut(visit.queue)?.record.step_order = Some(order);
         }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ticketrail_core::command::{Failure, SagaDefinition, SagaStep, StartSaga, SagaChange, SagaKey, SagaVerb};
+use ticketrail_core::command::{DependencyNames, DependencyRef, DependencySettings, PutDependency, Release, Failure, SagaDefinition, SagaStep, StartSaga, SagaChange, SagaKey, SagaVerb};
 
 use super::sagas::{definition, output};
 use super::*;
@@ -69,6 +69,36 @@ fn queues_of_the_same_rank_take_turns() {
     ["a", "b", "c"].iter().for_each(|queues| flood(&mut shop, queues, 5));
     let order: Vec<_> = (0..5).map(|_| step_of(&receive(&mut shop, "abc", 1)[0]).0).collect();
     assert_eq!(order, ["a-0", "b-0", "c-0", "a-1", "b-1"]);
+}
+
+#[test]
+fn they_also_take_turns_under_a_shared_limit() {
+    let mut shop = Shop::empty();
+    let dependency = Some(DependencyRef { namespace: "shop".into(), name: "gateway".into() });
+    let settings = Some(DependencySettings { max_leased: Some(1), ..DependencySettings::default() });
+    shop.does(Command::PutDependency(PutDependency { dependency, settings }));
+    for name in ["a", "b"] {
+        let dependencies = Some(DependencyNames { names: vec!["gateway".into()] });
+        shop.creates(name, QueueSettings { dependencies, ..QueueSettings::default() });
+        flood(&mut shop, name, 5);
+    }
+    for expected in ["a-0", "b-0", "a-1"] {
+        let delivery = receive(&mut shop, "ab", 8).remove(0);
+        assert_eq!(step_of(&delivery).0, expected);
+        shop.settles(&delivery, output(""));
+    }
+}
+
+#[test]
+fn an_empty_queue_forgets_its_rank() {
+    let mut shop = Shop::empty();
+    flood(&mut shop, "ba", 1);
+    assert_eq!(["b", "a"].map(|name| shop.works(name).len()), [1, 1]);
+    flood(&mut shop, "ab", 2);
+    let [first, second] = <[_; 2]>::try_from(receive(&mut shop, "a", 2)).expect("two steps");
+    shop.settles(&first, Verdict::Release(Release {}));
+    shop.settles(&second, output(""));
+    assert_eq!(step_of(&receive(&mut shop, "ab", 1)[0]).1, "s1");
 }
 
 #[test]

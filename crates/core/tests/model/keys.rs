@@ -52,6 +52,8 @@ pub(crate) struct Key {
     pub(crate) probing_until: Option<u64>,
     /// The sequence of the message that is leased as its probe.
     probe: Option<u64>,
+    /// Whether a probe has failed since the probing began.
+    probe_failed: bool,
 }
 
 /// What a receive finds next in a queue.
@@ -228,9 +230,9 @@ impl Queue {
         });
         let new = ready.clone().find(|(ready, _)| ready.is_new).map(|(_, sequence)| sequence);
         let returned = ready.filter(|(ready, _)| !ready.is_new).min_by_key(|(ready, _)| ready.returned);
-        let is_probe = key.is_some_and(|name| self.keys.known[name].probing_until.is_some());
+        let probes_anew = key.map(|name| &self.keys.known[name]).is_some_and(|key| key.probing_until.is_some() && key.probe_failed);
         match (returned, new) {
-            (Some(_), Some(new)) if is_probe || (contested + 1).is_multiple_of(4) => Some(Next::Message(new, true)),
+            (Some(_), Some(new)) if probes_anew || (contested + 1).is_multiple_of(4) => Some(Next::Message(new, true)),
             (Some((_, returned)), new) => Some(Next::Message(returned, new.is_some())),
             (None, new) => new.map(|new| Next::Message(new, false)),
         }
@@ -294,6 +296,7 @@ impl Model {
         key.held_until = match if is_timeout { &as_unavailable } else { verdict } {
             Verdict::Unavailable(it) => {
                 key.probe = key.probe.filter(|_| is_known);
+                key.probe_failed = (is_known && key.probe_failed) || key.probe == Some(sequence);
                 key.held_until.max(Some(now + it.delay_ms.max(if key.probe == Some(sequence) { 200 } else { 0 })))
             }
             Verdict::Release(_) | Verdict::Extend(_) => return false,

@@ -26,6 +26,9 @@ pub(crate) struct KeyHoldRecord {
     /// The sequence of the message that is leased as the probe.
     #[prost(uint64, optional, tag = "3")]
     pub probe: Option<u64>,
+    /// Whether a probe has failed.
+    #[prost(bool, tag = "4")]
+    pub probe_failed: bool,
 }
 
 impl KeyHoldRecord {
@@ -67,9 +70,10 @@ pub(crate) fn settled(txn: &mut Txn<'_>, leased: &LeasedMessage, verdict: &Verdi
         (_, None) => return Ok(false),
         (_, Some(delay_ms)) => {
             let hold = before.unwrap_or_default();
-            let least_ms = if hold.probe == Some(leased.place.sequence) { limits::KEY_HOLD_MS } else { 0 };
+            let is_probe = hold.probe == Some(leased.place.sequence);
+ let least_ms = if is_probe { limits::KEY_HOLD_MS } else { 0 };
             let until_ms = hold.until_ms.max(now_ms.saturating_add(delay_ms.max(least_ms)));
-            Some(KeyHoldRecord { until_ms, ..hold })
+            Some(KeyHoldRecord { until_ms, probe_failed: hold.probe_failed || is_probe, ..hold })
         }
     };
     key.review(txn)?;

@@ -179,7 +179,8 @@ impl Turn {
     fn of(txn: &mut Txn<'_>, mut key: KeyState, priority: u8, choice: LaneChoice) -> Result<Self, Fault> {
         let mut lanes = *key.lanes(priority)?;
         // A message that has come back may fail for a reason of its own, and would then keep its key held.
-        let kind = lanes.next_kind(if key.record.hold.is_some() { LaneChoice::FreshFirst } else { choice });
+        let probe_failed = key.record.hold.is_some_and(|hold| hold.probe_failed);
+        let kind = lanes.next_kind(if probe_failed { LaneChoice::FreshFirst } else { choice });
         let lane = *lanes.lane(kind);
         let (number, entry) = key.first(txn, priority, kind, lane)?;
         if number != lane.head {
