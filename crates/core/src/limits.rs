@@ -196,6 +196,8 @@ pub const SAGA_LAST_LEASE_MS: u64 = 60_000;
 /// With `later_steps_first`, a queue delivers one message out of turn once so many have overtaken it, for each queue of the receive.
 /// With fewer than a saga has steps, sagas would begin faster than they end.
 pub const OVERTAKEN_PER_QUEUE: u64 = 32;
+/// The most keys of a queue whose later steps go out of line. Their names are written with its counters.
+pub const LATER_STEP_KEYS: usize = 64;
 /// Search keys of a saga: each costs a small record.
 pub const SAGA_SEARCH_KEYS: usize = 3;
 /// Events that a saga remembers: its record holds them.

@@ -140,6 +140,9 @@ pub(crate) struct QueueRecord {
     /// Its place among the queues of sagas.
     #[prost(message, optional, tag = "62")]
     pub step_order: Option<StepOrderRecord>,
+    /// The keys whose [later steps](crate::queue::key::later_steps) go out of line.
+    #[prost(string, repeated, tag = "63")]
+    pub later_step_keys: Vec<String>,
 }
 
 pub(crate) fn queue_key(queue: QueueId) -> Key {

@@ -17,6 +17,7 @@ pub(crate) mod heads;
 pub(crate) mod hold;
 pub(crate) mod info;
 pub(crate) mod lanes;
+pub(crate) mod later_steps;
 pub(crate) mod record;
 pub(crate) mod review;
 pub(crate) mod rule;

@@ -11,10 +11,10 @@ use crate::queue::{index, key};
 use crate::saga::message_events;
 use crate::state::Txn;
 
-/// Tells the key and the breakers of a lease, once, that its work is past the worker's timeout. The caller stores the lease.
+/// Tells the key and the breakers of a lease that its work is past the worker's timeout. The caller stores the lease.
 pub(crate) fn signal(txn: &mut Txn<'_>, leased: &mut LeasedMessage) -> Result<(), Fault> {
-    // The work of a withdrawn step may be in time.
-    if leased.lease.signalled || leased.lease.withdrawn {
+    // The work of a withdrawn step may be in time. A hanging probe renews the probing, or its key would take more slots.
+    if leased.lease.withdrawn || (leased.lease.signalled && !key::hold::is_probe(txn, leased)?) {
         return Ok(());
     }
     let failure = Failure { code: key::hold::TIMEOUT.into(), text: String::new() };

@@ -42,6 +42,7 @@ pub(crate) fn admit(txn: &mut Txn<'_>, queue: QueueId, rank: u32) -> Result<Lane
     // Definitions change. An undo does not reset the ranks, or it would stand among the steps that follow it.
     if record.ready == 0 && rank != UNDO_RANK {
         record.step_order = None;
+        record.later_step_keys.clear();
     }
     let order = record.step_order.get_or_insert_default();
     let lowest = order.lowest_rank.unwrap_or(rank).min(rank);

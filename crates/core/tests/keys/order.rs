@@ -13,9 +13,9 @@ fn flood(shop: &mut Shop, queues: &str, count: usize) {
     let sends = |(number, name): (usize, char)| SagaStep { queue: name.into(), undo: "u".into(), ..step(&format!("s{number}")) };
     let steps = queues.chars().enumerate().map(sends).collect();
     shop.puts(SagaDefinition { name: queues.into(), ..definition(steps) }).expect("a definition");
-    let start = |number| SagaChange {
+    let start = |number: usize| SagaChange {
         saga: Some(SagaKey { definition: queues.into(), ..key(&format!("{queues}-{number}")) }),
-        verb: Some(SagaVerb::Start(StartSaga::default())),
+        verb: Some(SagaVerb::Start(StartSaga { headers: [("seller".into(), (number % 30).to_string())].into(), ..StartSaga::default() })),
     };
     shop.does(Command::Commit(Commit { saga: (0..count).map(start).collect(), atomic: true, ..Commit::default() }));
 }
@@ -35,7 +35,7 @@ fn step_of(delivery: &Delivery) -> (String, String) {
 fn a_begun_order_waits_for_at_most_twice_the_concurrency() {
     let floods: [&[&str]; 6] = [&["abcdefgh"], &["aaaaaaaa"], &["ababab"], &["abcdea"], &["bc", "ab"], &["abcde", "ff"]];
     for definitions in floods {
-        for (concurrency, has_keys) in [(1, false), (2, true), (8, false)] {
+        for (concurrency, has_keys) in [(1, false), (2, true), (8, false), (8, true)] {
             let (mut shop, queues) = (Shop::empty(), definitions.concat() + "u");
             if has_keys {
                 shop.creates("a", by_seller());

@@ -51,7 +51,7 @@ pub(crate) struct Key {
     pub(crate) held_until: Option<u64>,
     pub(crate) probing_until: Option<u64>,
     /// The sequence of the message that is leased as its probe.
-    probe: Option<u64>,
+    pub(super) probe: Option<u64>,
     /// Whether a probe has failed since the probing began.
     probe_failed: bool,
 }

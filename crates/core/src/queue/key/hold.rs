@@ -53,6 +53,13 @@ pub(crate) fn key_of<'a>(header: &Header, lease: &'a LeaseRecord) -> Option<&'a 
     lease.key.as_deref().filter(|name| !name.is_empty() && header.has(Feature::KeyHolds))
 }
 
+/// Whether a lease is the probe of its key.
+pub(crate) fn is_probe(txn: &mut Txn<'_>, leased: &LeasedMessage) -> Result<bool, Fault> {
+    let Some(name) = key_of(&txn.header, &leased.lease) else { return Ok(false) };
+    let hold = KeyState::load(txn, leased.place.queue, name)?.record.hold;
+    Ok(hold.is_some_and(|hold| hold.probe == Some(leased.place.sequence)))
+}
+
 /// Tells a key the verdict on one of its messages, before the lease ends. Returns whether it only says again that the key is unavailable.
 pub(crate) fn settled(txn: &mut Txn<'_>, leased: &LeasedMessage, verdict: &Verdict) -> Result<bool, Fault> {
     let Some(name) = key_of(&txn.header, &leased.lease) else { return Ok(false) };

@@ -8,6 +8,7 @@ use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::queue::counters::QueueRecord;
 use crate::queue::key::lanes::KeyLanes;
+use crate::queue::key::later_steps;
 use crate::queue::key::record::{KeyState, record_key};
 use crate::queue::lanes::{Lane, LaneChoice, LaneKind, LaneRecord};
 use crate::queue::{index, message};
@@ -142,6 +143,9 @@ pub(crate) fn next(txn: &mut Txn<'_>, queue: QueueId, choice: LaneChoice, passed
         else {
             return Ok(Next::Nothing);
         };
+        if choice == LaneChoice::OnlyReturned && let Some(key) = later_steps::next(txn, queue, priority)? {
+            return Turn::of(txn, key, priority, choice).map(Box::new).map(Next::Key);
+        }
         if older.ready() > 0 && (turns.count == 0 || turns.older_is_next) {
             return Ok(Next::Lane((priority, older.next_kind(choice))));
         }
