@@ -89,12 +89,12 @@ async fn sends_and_starts_of_an_sdk_pass_a_full_key() {
     for (group, seller) in [("a", "big"), ("b", "big"), ("c", "small")] {
         outbox.send("labels", NewMessage::new("").group(group).header("seller", seller)).await.expect("a row");
     }
-    for (id, seller) in [("d", "big"), ("e", "other")] {
+    for (id, seller) in [("d", "huge"), ("e", "huge"), ("f", "other")] {
         let start = shop.client.saga("order").start_bytes(id, json!({ "seller": seller }).to_string());
         outbox.saga(start).await.expect("a row");
     }
     transaction.commit().await.expect("committed");
     let relay = shop.relay("15s", &[]);
-    assert_eq!(published_up_to(&shop, "e").await, ["a", "c", "e"]);
+    assert_eq!(published_up_to(&shop, "f").await, ["a", "c", "d", "f"]);
     relay.stop();
 }
