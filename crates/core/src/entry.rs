@@ -6,10 +6,10 @@ use bytes::Bytes;
 use prost::Message;
 use siphasher::sip::SipHasher13;
 
-use crate::queue::receive::Receive;
 use crate::audit::AuditNote;
 use crate::command::Command;
 use crate::feature::{ENTRY_FORMATS, Feature};
+use crate::queue::receive::Receive;
 use crate::time::{Stamp, Timestamp};
 
 /// A log entry: a batch of requests that is synced to disk once.
@@ -113,7 +113,8 @@ impl Request {
             Some(Command::PutSchedule(put)) => put.as_asked().encode_to_vec(),
             // A node drops this flag until the upgrade is finalized, which may happen between two attempts.
             Some(Command::Receive(receive)) if receive.later_steps_first => {
-                Self::anonymous(Command::Receive(Receive { later_steps_first: false, ..receive.clone() })).encode_to_vec()
+                Self::anonymous(Command::Receive(Receive { later_steps_first: false, ..receive.clone() }))
+                    .encode_to_vec()
             }
             Some(_) | None => request.encode_to_vec(),
         });

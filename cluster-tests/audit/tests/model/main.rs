@@ -193,7 +193,10 @@ impl Traffic {
             5 => Verdict::Retry(Retry { failure: None, delay_ms: Some(self.random.below(1_500)) }),
             6 => Verdict::Reject(failure),
             7 => Verdict::Release(Release {}),
-            8 => Verdict::Extend(Extend { lease_ms: [0, 1_000, 9_000, 5][self.random.below(4) as usize], overdue: false }),
+            8 => Verdict::Extend(Extend {
+                lease_ms: [0, 1_000, 9_000, 5][self.random.below(4) as usize],
+                overdue: false,
+            }),
             _ => Verdict::Ack(Ack::default()),
         };
         Some(Settle { token, verdict: Some(verdict), report: None })
@@ -251,7 +254,16 @@ impl Traffic {
                 }
                 let auto_ack = self.whole && self.random.chance(150);
                 let (worker, fences) = ("w".into(), self.fences());
-                Command::Receive(Receive { queues, max, max_bytes, lease_ms, worker, auto_ack, fences, later_steps_first: false })
+                Command::Receive(Receive {
+                    queues,
+                    max,
+                    max_bytes,
+                    lease_ms,
+                    worker,
+                    auto_ack,
+                    fences,
+                    later_steps_first: false,
+                })
             }
             60..69 => Command::Tick(Tick {}),
             69..72 => Command::FireTimers(FireTimers { keys: self.overdue() }),

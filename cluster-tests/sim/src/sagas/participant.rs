@@ -120,7 +120,8 @@ impl Participant {
     /// Extends the lease of overdue work once. If the saga has withdrawn the step, the lease then outlives it.
     async fn keep_slot(&mut self, lease_token: Bytes) {
         pass_async(self.lease / 2).await;
-        let extension = v1::Extension { lease_token, lease: Some(duration(self.lease)), overdue: true, ..Default::default() };
+        let extension =
+            v1::Extension { lease_token, lease: Some(duration(self.lease)), overdue: true, ..Default::default() };
         let request = v1::ExtendRequest { extensions: vec![extension], ..Default::default() };
         let extend = |channel| async move { QueueServiceClient::new(channel).extend(request).await };
         let is_answered = self.shared.nodes.ask(&mut self.rng, Duration::ZERO, extend).await.is_ok();

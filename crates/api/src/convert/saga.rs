@@ -235,8 +235,7 @@ pub(crate) fn phase_to_wire(phase: SagaPhase) -> v1::SagaPhase {
 
 /// What the worker of a saga's message gets beside the input. `skipped` is the time that a node for tests has skipped.
 pub(crate) fn delivery(delivery: SagaDelivery, skipped: Duration) -> v1::SagaDelivery {
-    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum } =
-        delivery;
+    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum } = delivery;
     v1::SagaDelivery {
         outputs: outputs.into_iter().map(|output| (output.step, output.output)).collect(),
         started_at: started_at.map(|at| field::timestamp_of_ms(at.0)),

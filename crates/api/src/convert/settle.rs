@@ -226,7 +226,10 @@ mod tests {
         assert_eq!(one(Wire::Retry(retry(seconds(0)))).unwrap().verdict, domain(Some(0)));
         assert_eq!(one(Wire::Retry(retry(seconds(5)))).unwrap().verdict, domain(Some(5_000)));
         let extend = |lease| one(Wire::Extend(v1::Extend { lease }));
-        assert_eq!(extend(seconds(90)).unwrap().verdict, Some(Verdict::Extend(Extend { lease_ms: 90_000, overdue: false })));
+        assert_eq!(
+            extend(seconds(90)).unwrap().verdict,
+            Some(Verdict::Extend(Extend { lease_ms: 90_000, overdue: false }))
+        );
         assert_eq!(extend(seconds(0)).unwrap_err().field, "settlements[0].extend.lease");
     }
 

@@ -153,7 +153,11 @@ impl<'a> Job<'a> {
         self.rest = shared.slots.after(&self.delivery, error, self.context.delay());
         // A commit may wait for room. The ack of a step brings the next step, which should come before new sagas.
         let receive_waits = self.delivery.saga.is_some() || matches!(attended, Ok(Ok(Output { commit: Some(_), .. })));
-        if let Some((_, place)) = &mut held && handler.has_ended() && self.rest.is_zero() && (place.may_prefetch() || !receive_waits) {
+        if let Some((_, place)) = &mut held
+            && handler.has_ended()
+            && self.rest.is_zero()
+            && (place.may_prefetch() || !receive_waits)
+        {
             place.settles();
         }
         let _blocked = if matches!(attended, Err(Interruption::NotBegun)) {

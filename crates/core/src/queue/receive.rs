@@ -159,8 +159,8 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Receive) -> Result<Answered, Erro
         step_order::note(txn, &visits, &taken?)?;
     } else {
         for id in queues {
- take(txn, command, Visit::whole(id), &mut delivered)?;
- }
+            take(txn, command, Visit::whole(id), &mut delivered)?;
+        }
     }
     Ok(Answered::Received(delivered.received))
 }
@@ -309,12 +309,7 @@ impl ReadAhead {
 }
 
 /// Delivers the messages of one queue. Returns false if the receive is complete.
-fn deliver(
-    txn: &mut Txn<'_>,
-    visit: Visit,
-    command: &Receive,
-    delivered: &mut Delivered,
-) -> Result<bool, Error> {
+fn deliver(txn: &mut Txn<'_>, visit: Visit, command: &Receive, delivered: &mut Delivered) -> Result<bool, Error> {
     let id = visit.queue;
     let lease_ms = match command.lease_ms {
         0 => txn.existing_queue(id)?.config.lease_ms(),

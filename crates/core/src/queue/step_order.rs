@@ -100,8 +100,11 @@ pub(crate) fn note(txn: &mut Txn<'_>, visits: &[Visit], taken: &[usize]) -> Resu
     for (visit, count) in visits.iter().zip(taken).rev() {
         let before = txn.existing_queue(visit.queue)?.record.step_order.unwrap_or_default();
         let mut order = before;
-        let overtaken =
-            if visit.lanes == LaneChoice::OnlyReturned { &mut order.later_steps_overtaken } else { &mut order.overtaken };
+        let overtaken = if visit.lanes == LaneChoice::OnlyReturned {
+            &mut order.later_steps_overtaken
+        } else {
+            &mut order.overtaken
+        };
         *overtaken = if *count > 0 { 0 } else { overtaken.saturating_add(delivered) };
         if order != before {
             txn.queue_mut(visit.queue)?.record.step_order = Some(order);

@@ -114,9 +114,9 @@ pub(crate) fn put(
     match rank.map_or(Ok(LaneKind::Fresh), |rank| step_order::admit(txn, id, rank))? {
         LaneKind::Fresh => enqueue::put_ready(txn, id, priority, message, None),
         LaneKind::Returned => {
-later_steps::note(txn, id, &message.key)?;
-enqueue::put_ahead(txn, id, priority, &message)
-}
+            later_steps::note(txn, id, &message.key)?;
+            enqueue::put_ahead(txn, id, priority, &message)
+        }
     }
 }
 
@@ -211,14 +211,7 @@ pub(crate) fn delivery(txn: &Txn<'_>, of: &StepOfMessage, body: &[u8]) -> Result
     let input_checksum = input::checksum(txn, &saga, of.item.is_none().then_some(body))?;
     let (repeats_since, repeats_until) = saga.repeats(txn)?.unzip();
     let message = SagaMessage { step: saga.name(of.at())?, undo: of.undo, saga: saga.record.key };
-    Ok(Some(SagaDelivery {
-        message,
-        outputs: found,
-        started_at,
-        repeats_since,
-        repeats_until,
-        input_checksum,
-    }))
+    Ok(Some(SagaDelivery { message, outputs: found, started_at, repeats_since, repeats_until, input_checksum }))
 }
 
 /// What has become of a message that its saga no longer waits for.

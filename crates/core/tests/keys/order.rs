@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ticketrail_core::command::{DependencyNames, DependencyRef, DependencySettings, PutDependency, Release, Failure, SagaDefinition, SagaStep, StartSaga, SagaChange, SagaKey, SagaVerb};
+use ticketrail_core::command::{
+    DependencyNames, DependencyRef, DependencySettings, Failure, PutDependency, Release, SagaChange, SagaDefinition,
+    SagaKey, SagaStep, SagaVerb, StartSaga,
+};
 
 use super::sagas::{definition, output};
 use super::*;
@@ -10,12 +13,19 @@ use crate::saga_events::shop::{Shop, key, step};
 
 /// Starts sagas of a definition that is named after the queues of its steps, a letter for each. Their undos go to `u`.
 fn flood(shop: &mut Shop, queues: &str, count: usize) {
-    let sends = |(number, name): (usize, char)| SagaStep { queue: name.into(), undo: "u".into(), ..step(&format!("s{number}")) };
+    let sends = |(number, name): (usize, char)| SagaStep {
+        queue: name.into(),
+        undo: "u".into(),
+        ..step(&format!("s{number}"))
+    };
     let steps = queues.chars().enumerate().map(sends).collect();
     shop.puts(SagaDefinition { name: queues.into(), ..definition(steps) }).expect("a definition");
     let start = |number: usize| SagaChange {
         saga: Some(SagaKey { definition: queues.into(), ..key(&format!("{queues}-{number}")) }),
-        verb: Some(SagaVerb::Start(StartSaga { headers: [("seller".into(), (number % 30).to_string())].into(), ..StartSaga::default() })),
+        verb: Some(SagaVerb::Start(StartSaga {
+            headers: [("seller".into(), (number % 30).to_string())].into(),
+            ..StartSaga::default()
+        })),
     };
     shop.does(Command::Commit(Commit { saga: (0..count).map(start).collect(), atomic: true, ..Commit::default() }));
 }
@@ -33,7 +43,8 @@ fn step_of(delivery: &Delivery) -> (String, String) {
 
 #[test]
 fn a_begun_order_waits_for_at_most_twice_the_concurrency() {
-    let floods: [&[&str]; 6] = [&["abcdefgh"], &["aaaaaaaa"], &["ababab"], &["abcdea"], &["bc", "ab"], &["abcde", "ff"]];
+    let floods: [&[&str]; 6] =
+        [&["abcdefgh"], &["aaaaaaaa"], &["ababab"], &["abcdea"], &["bc", "ab"], &["abcde", "ff"]];
     for definitions in floods {
         for (concurrency, has_keys) in [(1, false), (2, true), (8, false), (8, true)] {
             let (mut shop, queues) = (Shop::empty(), definitions.concat() + "u");
@@ -49,7 +60,10 @@ fn a_begun_order_waits_for_at_most_twice_the_concurrency() {
                     jobs += 1;
                 }
                 let longest = waiting_since.values().map(|since| jobs - since).max().unwrap_or(0);
-                assert!(longest <= 2 * concurrency, "{definitions:?}, {concurrency} at a time: {waiting_since:?} at {jobs}");
+                assert!(
+                    longest <= 2 * concurrency,
+                    "{definitions:?}, {concurrency} at a time: {waiting_since:?} at {jobs}"
+                );
                 let done = running.pop_front().expect("a job");
                 let (id, step) = step_of(&done);
                 let fails = id.ends_with('3') && step == "s1";

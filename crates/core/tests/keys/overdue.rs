@@ -18,7 +18,8 @@ fn receive(shop: &mut Shop) -> Option<Delivery> {
 fn pass(shop: &mut Shop, ms: u64) {
     shop.waits(ms);
     let Answer::Leases(all) = shop.ask(&Query::Leases { after: None, limit: 10 }) else { panic!("expected leases") };
-    let leases = all.iter().map(|it| ExpiredLease { queue: it.queue.0, sequence: it.sequence, granted_index: it.granted_index });
+    let leases =
+        all.iter().map(|it| ExpiredLease { queue: it.queue.0, sequence: it.sequence, granted_index: it.granted_index });
     shop.does(Command::Expire(Expire { leases: leases.collect() }));
 }
 

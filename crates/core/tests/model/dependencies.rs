@@ -334,10 +334,15 @@ impl Model {
 
     /// "The breakers of the queue count a timeout once, as unavailable."
     pub(super) fn is_overdue(&mut self, index: usize, sequence: u64) {
-        let is_new = self.queues[index].message(sequence).and_then(Message::lease).is_some_and(|lease| !lease.signalled);
+        let is_new =
+            self.queues[index].message(sequence).and_then(Message::lease).is_some_and(|lease| !lease.signalled);
         if is_new || self.queues[index].keys.known.values().any(|key| key.probe == Some(sequence)) {
             let failure = Failure { code: "TIMEOUT".into(), text: String::new() };
-            self.lease_ended(index, sequence, Some(&Verdict::Unavailable(Unavailable { failure, ..Unavailable::default() })));
+            self.lease_ended(
+                index,
+                sequence,
+                Some(&Verdict::Unavailable(Unavailable { failure, ..Unavailable::default() })),
+            );
             if let Some(lease) = self.queues[index].message_mut(sequence).and_then(Message::lease_mut) {
                 lease.signalled = true;
             }

@@ -230,7 +230,8 @@ impl Queue {
         });
         let new = ready.clone().find(|(ready, _)| ready.is_new).map(|(_, sequence)| sequence);
         let returned = ready.filter(|(ready, _)| !ready.is_new).min_by_key(|(ready, _)| ready.returned);
-        let probes_anew = key.map(|name| &self.keys.known[name]).is_some_and(|key| key.probing_until.is_some() && key.probe_failed);
+        let probes_anew =
+            key.map(|name| &self.keys.known[name]).is_some_and(|key| key.probing_until.is_some() && key.probe_failed);
         match (returned, new) {
             (Some(_), Some(new)) if probes_anew || (contested + 1).is_multiple_of(4) => Some(Next::Message(new, true)),
             (Some((_, returned)), new) => Some(Next::Message(returned, new.is_some())),
@@ -291,7 +292,8 @@ impl Model {
         let Some(name) = name.filter(|name| self.holds_keys && !name.is_empty()) else { return false };
         let key = queue.keys.known.entry(name.clone()).or_default();
         let is_known = key.probing_until > Some(now);
-        let is_timeout = matches!(verdict, Verdict::Retry(it) if it.failure.as_ref().is_some_and(|it| it.code == "TIMEOUT"));
+        let is_timeout =
+            matches!(verdict, Verdict::Retry(it) if it.failure.as_ref().is_some_and(|it| it.code == "TIMEOUT"));
         let as_unavailable = Verdict::Unavailable(Default::default());
         key.held_until = match if is_timeout { &as_unavailable } else { verdict } {
             Verdict::Unavailable(it) => {

@@ -8,7 +8,7 @@ use ticketrail_core::command::{
 };
 use ticketrail_core::invariants::check_all;
 use ticketrail_core::query::{Delivery, Filter, MessageInfo, MessageState, QueueInfo, SagaInfo, SagaPhase};
-use ticketrail_core::reply::{SettleOutcome, Answered, EventsTaken};
+use ticketrail_core::reply::{Answered, EventsTaken, SettleOutcome};
 use ticketrail_core::{
     Answer, Effect, Entry, LogPosition, MemView, Query, Rejection, Request, Timestamp, answer, apply, limits,
 };

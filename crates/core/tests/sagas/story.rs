@@ -435,7 +435,10 @@ fn verdict(world: &World, worked: Worked) -> Verdict {
         Worked::NoEffect if world.now.knows_orders => Verdict::NoEffect(Failure { code: "DECLINED".into(), ..failure }),
         Worked::Reject | Worked::NoEffect => Verdict::Reject(Failure { code: "NEVER".into(), ..failure }),
         Worked::Release => Verdict::Release(Release {}),
-        Worked::Extend => Verdict::Extend(Extend { overdue: world.now.limits_running_work && world.log.len().is_multiple_of(2), lease_ms: 40_000 }),
+        Worked::Extend => Verdict::Extend(Extend {
+            overdue: world.now.limits_running_work && world.log.len().is_multiple_of(2),
+            lease_ms: 40_000,
+        }),
     }
 }
 

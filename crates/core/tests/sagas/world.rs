@@ -447,7 +447,7 @@ impl World {
                     if let Some(lease) = self.sagas[index].message_mut(&step).and_then(|message| message.lease.as_mut())
                     {
                         let end = if is_last { &mut lease.slot_until } else { &mut lease.deadline };
-*end = extended.deadline_ms;
+                        *end = extended.deadline_ms;
                     }
                     Ok(())
                 }
@@ -512,7 +512,11 @@ impl World {
             compare::equal("outputs", &compare::outputs(saga, &message.step, message.undo), &told.outputs)?;
             self.ledger.delivered(&message.saga, &message.step, message.undo);
             self.tokens.push(delivery.token.clone());
-            let lease = Lease { token: delivery.token.clone(), deadline: self.now.lease + delivery.remaining_ms, slot_until: 0 };
+            let lease = Lease {
+                token: delivery.token.clone(),
+                deadline: self.now.lease + delivery.remaining_ms,
+                slot_until: 0,
+            };
             let now = self.now;
             self.sagas[index].is_leased(&message.step, lease, now);
         }

@@ -202,7 +202,10 @@ impl ScriptRunner {
                 Verdict::Unavailable(Unavailable { dependency, failure, delay_ms })
             }
             "release" => Verdict::Release(Release {}),
-            _ => Verdict::Extend(Extend { overdue: args.take_key("overdue") == Some("yes"), lease_ms: args.take_key("lease").map_or(Ok(0), millis)? }),
+            _ => Verdict::Extend(Extend {
+                overdue: args.take_key("overdue") == Some("yes"),
+                lease_ms: args.take_key("lease").map_or(Ok(0), millis)?,
+            }),
         };
         let mut settle = Vec::new();
         while let Some(lease) = args.next_pos() {

@@ -512,11 +512,16 @@ mod tests {
     #[test]
     fn an_empty_value_that_turns_off_a_protection_is_named() {
         let warnings = |name: &str| {
-            Config::load_with_warnings(None, [(name.into(), OsString::new())], Overrides::default()).expect("a configuration").1
+            Config::load_with_warnings(None, [(name.into(), OsString::new())], Overrides::default())
+                .expect("a configuration")
+                .1
         };
         for (key, effect) in PROTECTIONS {
             let name = variable(key);
-            assert_eq!(warnings(&name), [format!("{name} in the environment is empty, so {effect}; leave it out if you mean that")]);
+            assert_eq!(
+                warnings(&name),
+                [format!("{name} in the environment is empty, so {effect}; leave it out if you mean that")]
+            );
         }
         assert!(warnings("TICKETRAIL_TRACE_ENDPOINT").is_empty());
     }

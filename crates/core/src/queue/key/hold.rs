@@ -78,7 +78,7 @@ pub(crate) fn settled(txn: &mut Txn<'_>, leased: &LeasedMessage, verdict: &Verdi
         (_, Some(delay_ms)) => {
             let hold = before.unwrap_or_default();
             let is_probe = hold.probe == Some(leased.place.sequence);
- let least_ms = if is_probe { limits::KEY_HOLD_MS } else { 0 };
+            let least_ms = if is_probe { limits::KEY_HOLD_MS } else { 0 };
             let until_ms = hold.until_ms.max(now_ms.saturating_add(delay_ms.max(least_ms)));
             Some(KeyHoldRecord { until_ms, probe_failed: hold.probe_failed || is_probe, ..hold })
         }

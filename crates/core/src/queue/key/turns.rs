@@ -143,7 +143,9 @@ pub(crate) fn next(txn: &mut Txn<'_>, queue: QueueId, choice: LaneChoice, passed
         else {
             return Ok(Next::Nothing);
         };
-        if choice == LaneChoice::OnlyReturned && let Some(key) = later_steps::next(txn, queue, priority)? {
+        if choice == LaneChoice::OnlyReturned
+            && let Some(key) = later_steps::next(txn, queue, priority)?
+        {
             return Turn::of(txn, key, priority, choice).map(Box::new).map(Next::Key);
         }
         if older.ready() > 0 && (turns.count == 0 || turns.older_is_next) {

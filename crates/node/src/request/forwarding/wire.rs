@@ -229,8 +229,7 @@ fn to_delivery(message: pb::PolledMessage) -> Result<Delivery, String> {
 }
 
 fn of_saga(delivery: SagaDelivery) -> pb::SagaStep {
-    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum } =
-        delivery;
+    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum } = delivery;
     let SagaMessage { saga, step, undo } = message;
     let outputs = outputs.into_iter().map(|SagaOutput { step, output }| pb::SagaOutput { step, output });
     // A shadow has no messages.
