@@ -29,7 +29,7 @@ type job struct {
 	task                    *Task // belongs to the handler
 	body                    []byte
 	token                   []byte
-	limited                 bool // the queue has limits
+	keepsSlot               bool // until it is settled: its queue has limits, or its saga's next step must precede new ones
 	counted                 bool // a limit counts the lease, so it lasts as long as the handler runs
 	holdsKey                bool // the verdict unavailable holds the message's key
 	hasDependency           bool
@@ -52,7 +52,7 @@ type job struct {
 	late      error // replaces the result of a handler that has kept its lease past the timeout
 	begun     bool
 	outlives  bool // its lease is kept although the worker ends
-	// A slot is freed when the handler has returned and, for a limited queue, the message is settled.
+	// A slot is freed when the handler has returned and, with keepsSlot, the message is settled.
 	returned, settled bool
 }
 
@@ -62,8 +62,9 @@ func (w *worker) newJob(delivery *wire.Delivery, leasedAt time.Time) *job {
 		outboxRow: outboxRow, saga: delivery.Saga,
 		worker: w, id: delivery.Message.GetId(), task: newTask(delivery), body: delivery.Message.GetBody(),
 		sagaID: delivery.Saga.GetSaga().GetId(), traceParent: delivery.Message.GetHeaders()[traceParent],
-		token: delivery.LeaseToken, limited: delivery.Limited, hasDependency: delivery.Limited && !delivery.OwnLimitsOnly,
-		queue: delivery.Message.GetQueue(), progress: &progress{bodies: w.client.bodies},
+		token: delivery.LeaseToken, keepsSlot: delivery.Limited || delivery.Saga != nil,
+		hasDependency: delivery.Limited && !delivery.OwnLimitsOnly,
+		queue:         delivery.Message.GetQueue(), progress: &progress{bodies: w.client.bodies},
 		firstEnqueuedAt: cmp.Or(delivery.FirstEnqueuedAt, delivery.Message.GetEnqueuedAt()).AsTime(),
 	}
 	// A server before 0.4.0 does not say which leases count.
@@ -78,7 +79,7 @@ func (w *worker) newJob(delivery *wire.Delivery, leasedAt time.Time) *job {
 func (j *job) run() {
 	w := j.worker
 	defer w.update(func() {
-		if j.returned = true; j.settled || !j.limited {
+		if j.returned = true; j.settled || !j.keepsSlot {
 			w.busy--
 		}
 	})
@@ -231,7 +232,7 @@ func (j *job) end() {
 	}
 	j.settled = true
 	delete(j.worker.jobs, j)
-	if j.returned && j.limited {
+	if j.returned && j.keepsSlot {
 		j.worker.busy--
 	}
 }

@@ -84,6 +84,11 @@ class Plan:
     prunes_async: bool = False
 
 
+def _keeps_slot(job: Job) -> bool:
+    """Until it is settled: its queue has limits, or its saga's next step must precede new ones."""
+    return job.delivery.limited or job.delivery.HasField("saga")
+
+
 def _has_dependency(job: Job) -> bool:
     return job.delivery.limited and not job.delivery.own_limits_only
 
@@ -438,8 +443,7 @@ class Run:
         self._free -= len(jobs)
         self._running.update(jobs)
         for job in jobs:
-            # The limits of a queue count leases, so such a slot stays taken until the lease has ended.
-            job.holds += job.delivery.limited
+            job.holds += _keeps_slot(job)
             route = self._plan.route(job)
             if route.in_transaction and (budget := self._budgets.get(route.is_async)):
                 budget.take(job, partial(self._watched, partial(self._begin, route, job)))
@@ -552,7 +556,7 @@ class Run:
             self._loop.call_later(_TICK, self._rest, job, until)
 
     def _settled(self, job: Job) -> None:
-        if job.delivery.limited:
+        if _keeps_slot(job):
             self._release_slot(job)
         else:
             self._changed()

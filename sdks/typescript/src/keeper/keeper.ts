@@ -29,8 +29,8 @@ interface Held extends Lease, Resting {
   readonly serial: number;
   readonly name: string;
   readonly origin: Origin;
-  /** The queue has limits, so the slot stays taken until the settlement. */
-  readonly isLimited: boolean;
+  /** Its slot stays taken until the settlement: its queue has limits, or its saga's next step must precede new ones. */
+  readonly keepsSlot: boolean;
   /** Keeps its handler from beginning. Returns false if it is too late for that. */
   readonly claim: () => boolean;
   /** Replaces the result of a handler that has kept its lease past the timeout. */
@@ -183,7 +183,7 @@ export class Keeper {
         origin: originOf(task),
         // A copy, so that the lease does not keep the whole reply in memory.
         token: delivery.leaseToken.slice(),
-        isLimited: delivery.limited,
+        keepsSlot: delivery.limited || delivery.saga !== undefined,
         isCounted,
         hasSaga: delivery.saga !== undefined,
         claim: claim.bind(undefined, claims, index),
@@ -319,7 +319,7 @@ export class Keeper {
 
   #releaseIfDone(held: Held): void {
     if (!held.hasReturned) return;
-    if (held.hasSlot && (held.state === "settled" || !held.isLimited)) {
+    if (held.hasSlot && (held.state === "settled" || !held.keepsSlot)) {
       held.hasSlot = false;
       this.#free++;
     }

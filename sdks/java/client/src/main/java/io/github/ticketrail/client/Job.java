@@ -59,6 +59,11 @@ final class Job {
         return delivery.hasLeaseCounted() ? delivery.getLeaseCounted() : delivery.getLimited();
     }
 
+    /** Whether its slot stays taken until it is settled: its queue has limits, or its saga's next step must precede new ones. */
+    boolean keepsSlot() {
+        return task.delivery.getLimited() || task.delivery.hasSaga();
+    }
+
     /** Whether the message must not be settled until its handler returns. */
     synchronized boolean keepsLease() {
         return isRunning && !concluded && isCounted(task.delivery);

@@ -76,7 +76,7 @@ final class Slots {
         if (!running.remove(job)) {
             return;
         }
-        if (!job.task.delivery.getLimited() || !unsettled.contains(job)) {
+        if (!job.keepsSlot() || !unsettled.contains(job)) {
             taken--;
         }
         wake();
@@ -84,7 +84,7 @@ final class Slots {
 
     synchronized void settled(List<Job> jobs) {
         for (Job job : jobs) {
-            if (unsettled.remove(job) && job.task.delivery.getLimited() && !running.contains(job)) {
+            if (unsettled.remove(job) && job.keepsSlot() && !running.contains(job)) {
                 taken--;
             }
         }
