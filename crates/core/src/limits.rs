@@ -257,9 +257,9 @@ pub const CREDIT_GATHER_MS: u64 = 10;
 pub const KEY_BYTES: usize = 256;
 /// Rules for single keys in one queue, and as many again for paused keys. `rail export` reads them all.
 pub const KEY_RULES: u64 = 10_000;
-/// The most rules that one command changes, so that its writes fit in one entry.
+/// The maximum number of rules in a `PutKeyRule`, so that its writes fit in a log entry.
 pub const KEY_RULE_BATCH: usize = 500;
-/// The most keys that one entry reviews after a change of their queue's settings.
+/// The maximum number of keys reviewed per log entry after a queue's key settings have changed.
 pub const KEYS_REVIEWED: usize = 250;
 /// The least time between a key's failed probe and its next one. It does not grow, because the trouble may be that of a few messages.
 pub const KEY_HOLD_MS: u64 = 200;

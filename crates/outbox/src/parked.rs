@@ -14,7 +14,7 @@ use crate::row::{Destination, Row};
 const ROWS: usize = 500_000;
 /// The most full keys. Each row is compared with all of them.
 const KEYS: usize = 1_000;
-/// The most keys that one pass tries again. Each may cost a refused commit.
+/// The maximum number of full keys that the relay retries per pass. A key that is still full costs a refused commit.
 const KEYS_TRIED: usize = 16;
 /// How many bytes of a key's rows are tried after a refusal. It doubles with each pass, up to the cap.
 const TRIED_BYTES: usize = 64 << 10;

@@ -170,7 +170,7 @@ pub(super) fn serves(txn: &mut Txn<'_>, id: QueueId) -> Result<bool, Fault> {
     Ok(txn.queue(id)?.is_some_and(|q| q.config.pause.is_none() && q.record.ready > 0))
 }
 
-/// Takes what a visit may take. Returns how many messages that were.
+/// Delivers the messages of a visit, within its queue's limits. Returns their number.
 fn take(txn: &mut Txn<'_>, command: &Receive, visit: Visit, delivered: &mut Delivered) -> Result<usize, Error> {
     let id = visit.queue;
     if !(delivered.has_room && serves(txn, id)?) {
