@@ -42,13 +42,13 @@ impl Database {
             rows => {
                 let rows = rows?;
                 transaction.commit().await?;
-                return rows.iter().map(Row::read).collect();
+                return decode(rows).await;
             }
         }
         transaction.run("ROLLBACK TO pass").await?;
         let columns = Row::columns(|text| self.encoding.stored(text));
         let stored = first(&transaction, &columns, shard, left_out, parked, CAREFUL_PASS).await?;
-        let rows = self.convert(&transaction, stored.iter().map(Row::read).collect::<Result<_, _>>()?).await?;
+        let rows = self.convert(&transaction, decode(stored).await?.into()).await?;
         transaction.commit().await.map(|()| rows)
     }
 
@@ -109,6 +109,16 @@ impl Database {
         }
         Ok(rows)
     }
+}
+
+/// Decodes the rows of a pass. That can take longer than the singleton's lease, so it lets the runtime renew that meanwhile.
+async fn decode(rows: Vec<tokio_postgres::Row>) -> Result<Vec<Row>, Error> {
+    let mut decoded = Vec::with_capacity(rows.len());
+    for row in rows {
+        decoded.push(Row::read(&row)?);
+        tokio::task::coop::consume_budget().await;
+    }
+    Ok(decoded)
 }
 
 /// The first rows that wait in a shard, at most `most`.

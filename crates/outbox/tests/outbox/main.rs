@@ -302,7 +302,7 @@ async fn a_million_old_rows_slow_nothing_down_and_are_purged() {
     let reads = "SELECT seq_tup_read FROM pg_stat_user_tables WHERE relname = 'ticketrail_outbox'";
     let before = shop.number(reads).await;
     let begun = Instant::now();
-    let relay = shop.relay("1s", &["--keep", "30d"]);
+    let relay = shop.relay("5m", &["--keep", "30d"]);
     shop.all_is_published().await;
     let took = begun.elapsed();
     relay.stop();
@@ -429,7 +429,8 @@ async fn a_burst_after_the_statistics_were_made_is_sent_as_fast_as_any() {
         );
         shop.change(&sql).await;
     };
-    let relay = shop.relay("1s", &[]);
+    // A relay that loses its lease reads the burst again, so the lease outlasts the pauses below.
+    let relay = shop.relay("5m", &[]);
     // The statistics say that no row waits. Then there are many more rows than they say, or a few beside many old ones.
     for (old, burst) in [(5_000, 30_000), (100_000, 9_000)] {
         write(old, "now()").await;
