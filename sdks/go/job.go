@@ -263,11 +263,15 @@ func within[T any](
 ) (result T, err error) {
 	ctx, cancel := context.WithDeadline(ctx, deadline)
 	defer cancel()
-	returned := make(chan struct{})
-	expiry := time.AfterFunc(time.Until(deadline), func() { j.whileOverdue(overdue, returned) })
+	returned, noted := make(chan struct{}), make(chan struct{})
+	expiry := time.AfterFunc(time.Until(deadline), func() { defer close(noted); j.whileOverdue(overdue, returned) })
 	defer func() {
-		expiry.Stop()
+		expired := !expiry.Stop()
 		close(returned)
+		if expired {
+			// A job that still counted as overdue after its end would free its slot twice.
+			<-noted
+		}
 		stoppedFirst := ctx.Err() == context.Canceled && j.ctx.Err() != nil
 		if j.counted && !stoppedFirst && !time.Now().Before(deadline) {
 			j.worker.update(func() { j.late = overdue })
@@ -297,8 +301,8 @@ func (j *job) whileOverdue(overdue error, returned <-chan struct{}) {
 			}
 		})
 		if staysOpen(returned, graceTime) {
-			w.client.log().Warn("ticketrail: a handler is still running after its timeout, and keeps its lease until it returns",
-				append(j.logFields(), "queue", j.queue)...)
+			w.client.log().Warn("ticketrail: a handler is still running after its timeout, and keeps its lease until it returns; "+
+				"WithMaxOverdue lets other messages use its slot", append(j.logFields(), "queue", j.queue)...)
 		}
 		if staysOpen(returned, w.hungAfter()-graceTime) {
 			w.update(func() { w.hungCounted++ })

@@ -255,6 +255,7 @@ func TestWrongWorkersEndAtOnce(t *testing.T) {
 	asking.Ask("void", nil)
 	ticketrail.StepTx[any, any](asking, "hold", nil)
 	for want, err := range map[string]error{
+		"expected WithMaxOverdue":       ticketrail.Work(ctx, client, "orders", handler, ticketrail.WithMaxOverdue(-1)),
 		"expected a concurrency":        ticketrail.Work(ctx, client, "orders", handler, ticketrail.WithConcurrency(0)),
 		"expected a lease":              ticketrail.Work(ctx, client, "orders", handler, ticketrail.WithLease(time.Millisecond)),
 		"INVALID":                       ticketrail.Work(ctx, client, "no spaces", handler),

@@ -43,7 +43,7 @@ type health struct {
 
 // report brings the state up to date. The worker's lock must be held, so that the listener gets the states in their order.
 func (w *worker) report() {
-	allOverdue := w.overdue >= w.concurrency || w.connections.allOverdue()
+	allOverdue := w.overdue >= w.concurrency+w.maxOverdue || w.connections.allOverdue()
 	if !allOverdue {
 		w.allOverdueAt = time.Time{}
 	} else if w.allOverdueAt.IsZero() {

@@ -38,6 +38,7 @@ type WorkerOption func(*workerSettings)
 
 type workerSettings struct {
 	concurrency           int
+	maxOverdue            int
 	lease, timeout, drain time.Duration
 	name                  string
 	listener              func(WorkerState)
@@ -52,6 +53,12 @@ type workerSettings struct {
 // WithConcurrency sets how many handlers run at a time, from 1 to 5,000. The default is 8.
 func WithConcurrency(handlers int) WorkerOption {
 	return func(s *workerSettings) { s.concurrency = handlers }
+}
+
+// WithMaxOverdue sets how many handlers that are past their timeout do not count towards the concurrency, from 0 to 5,000.
+// The default is 0. They keep their counted leases and their database connections.
+func WithMaxOverdue(handlers int) WorkerOption {
+	return func(s *workerSettings) { s.maxOverdue = handlers }
 }
 
 // WithLease sets the lease, from 1 s to 12 h: how long a message waits after its worker has died. The worker extends it while
@@ -83,6 +90,8 @@ func (s *workerSettings) apply(options []WorkerOption) error {
 	switch {
 	case s.concurrency < 1 || s.concurrency > 5000:
 		return invalid("expected a concurrency from 1 to 5000, but got %d", s.concurrency)
+	case s.maxOverdue < 0 || s.maxOverdue > 5000:
+		return invalid("expected WithMaxOverdue from 0 to 5000, but got %d", s.maxOverdue)
 	case s.lease != 0 && (s.lease < time.Second || s.lease > 12*time.Hour):
 		return invalid("expected a lease from 1s to 12h, but got %v", s.lease)
 	case s.timeout < 0 || s.drain < 0:
@@ -165,7 +174,8 @@ func runWorker(
 	w := &worker{
 		workerSettings: settings, client: client, queues: queues, handle: handle,
 		running: running, stop: stop, handling: handling, committing: committing, alive: alive,
-		verdicts: make(chan *job, heldPerSlot*settings.concurrency), changed: make(chan struct{}, 1), jobs: map[*job]struct{}{},
+		verdicts: make(chan *job, heldPerSlot*settings.concurrency+settings.maxOverdue),
+		changed:  make(chan struct{}, 1), jobs: map[*job]struct{}{},
 	}
 	w.connections = joinPool(settings.pool, w)
 	defer w.connections.leave(w)
@@ -300,7 +310,8 @@ func (w *worker) recoverReceive(open *request) {
 func (w *worker) awaitSlots() (free int) {
 	atLeast := func(slots int) func() bool {
 		return func() bool {
-			free = min(w.concurrency-w.busy, heldPerSlot*w.concurrency-len(w.jobs), w.connections.room(), maxBatch)
+			extra := min(w.overdue, w.maxOverdue)
+			free = min(w.concurrency+extra-w.busy, heldPerSlot*w.concurrency+extra-len(w.jobs), w.connections.room(), maxBatch)
 			return free >= slots
 		}
 	}

@@ -26,6 +26,8 @@ type workerNode struct {
 	transcript strings.Builder
 	// refuseItem gives the reason for which an extension or a settlement is refused, if any. Set it before the worker starts.
 	refuseItem func(proto.Message) string
+	// neverWaits ends each long poll at once, so that the worker keeps saying how many slots are free.
+	neverWaits bool
 }
 
 func delivery(name string) *wire.Delivery {
@@ -37,12 +39,12 @@ func newWorkerNode(t *testing.T, refuse func(proto.Message) error, deliveries ..
 	n := &workerNode{t: t, refuseItem: func(proto.Message) string { return "" }}
 	n.client = clientOf(t, mockNode(t, methods{
 		wire.MethodReceive: answer(func(ctx context.Context, in *wire.ReceiveRequest) (proto.Message, error) {
-			fmt.Fprintln(n, "receive from", in.Queue, in.MoreQueues, "later steps first:", in.LaterStepsFirst)
+			fmt.Fprintln(n, "receive from", in.Queue, in.MoreQueues, "later steps first:", in.LaterStepsFirst, "asks for", in.MaxMessages)
 			n.mu.Lock()
 			given := deliveries[:min(len(deliveries), int(in.MaxMessages))]
 			deliveries = deliveries[len(given):]
 			n.mu.Unlock()
-			if len(given) == 0 {
+			if len(given) == 0 && !n.neverWaits {
 				sleep(ctx, in.Wait.AsDuration())
 			}
 			return &wire.ReceiveResponse{Deliveries: given}, nil
@@ -186,6 +188,43 @@ func TestAHungHandlerWithACountedLeaseStallsTheWorker(t *testing.T) {
 			n.await("settled counted: Retry TIMEOUT", 1)
 		})
 	}
+}
+
+func TestUpToMaxOverdueHandlersLeaveTheirSlots(t *testing.T) {
+	counted := delivery("counted")
+	counted.Limited = true
+	start := func(t *testing.T, deliveries ...*wire.Delivery) *workerNode {
+		n := newWorkerNode(t, refuseNothing, deliveries...)
+		n.work(n.hang, WithConcurrency(1), WithMaxOverdue(1), WithTimeout(time.Second),
+			WithStateListener(func(state WorkerState) { fmt.Fprintln(n, "is", state) }))
+		return n
+	}
+	t.Run("within it", func(t *testing.T) {
+		n := start(t, delivery("plain"))
+		n.await("asks for 1", 2)
+		same(t, "stalls", n.count("is stalled"), 0)
+	})
+	t.Run("beyond it", func(t *testing.T) {
+		n := start(t, delivery("plain"), counted, delivery("third"))
+		n.await("is stalled", 1)
+		n.await("WithMaxOverdue", 1)
+		same(t, "handlers, and ends of the counted lease", []int{n.count("began"), n.count("settled counted")}, []int{2, 0})
+	})
+}
+
+func TestAStepKeepsItsSlotUntilItsAckIsAnswered(t *testing.T) {
+	step := delivery("step")
+	step.Saga = &wire.SagaDelivery{}
+	n := newWorkerNode(t, refuseNothing, step)
+	unanswered, answerAck := context.WithCancel(t.Context())
+	defer answerAck()
+	n.neverWaits, n.refuseItem = true, func(proto.Message) string { <-unanswered.Done(); return "" }
+	n.work(func(context.Context, string, *Task) (any, error) { return nil, nil }, WithConcurrency(2))
+	n.await("settled step: Ack", 1)
+	n.await("asks for", n.count("asks for")+3)
+	same(t, "receives for both slots", n.count("asks for 2"), 1)
+	answerAck()
+	n.await("asks for 2", 2)
 }
 
 func TestAMessageThatGetsNoConnectionIsGivenBack(t *testing.T) {

@@ -1,6 +1,7 @@
 """What a worker tells the server of sagas and of overdue work. The node is scripted."""
 
 import asyncio
+import contextlib
 import math
 import threading
 import time
@@ -10,7 +11,7 @@ from typing import Any
 import pytest
 
 from support import until
-from ticketrail_client import Client, MemoryInbox, Task, _pb
+from ticketrail_client import AsyncClient, Client, MemoryInbox, Task, _pb
 from ticketrail_client._leases import Leases
 from ticketrail_client._routes import Routes
 from ticketrail_client._task import Job
@@ -29,6 +30,10 @@ class Node:
     def __init__(self, address: str) -> None:
         self.client, self.gate = Client(address), threading.Event()
         self.reason, self.is_older = "SAGA_CANCELLING", False
+        # Short polls make the worker keep saying how many slots are free.
+        self.poll_seconds: float = HOUR
+        self.may_settle = threading.Event()
+        self.may_settle.set()
         self.ready: list[_pb.Delivery] = []
         self.receives: list[_pb.ReceiveRequest] = []
         self.overdue: list[bool] = []
@@ -46,16 +51,23 @@ class Node:
             return _pb.ExtendResponse(results=[{"extended": {"lease_remaining": {"seconds": HOUR}}}])
         if isinstance(request, _pb.SettleRequest):
             self.verdicts.append(verdict := request.settlements[0].WhichOneof("verdict"))
+            await asyncio.to_thread(self.may_settle.wait, 60)
             return _pb.SettleResponse(results=[{"error": {"reason": "LEASE_LOST"}} if verdict == "ack" else {"ready": {}}])
         self.receives.append(request)
         if not self.ready and not request.request_id.repeat:
-            await asyncio.Event().wait()
-        ready, self.ready = self.ready, []
+            await asyncio.sleep(self.poll_seconds)
+        ready = [self.ready.pop(0) for _ in self.ready[: request.max_messages]]
         return _pb.ReceiveResponse(deliveries=ready)
 
     def handle(self, body: object, task: Task) -> None:
         self.tasks.append(task)
         self.gate.wait(60)
+
+    async def handle_async(self, body: object, task: Task) -> None:
+        self.tasks.append(task)
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.to_thread(self.gate.wait, 60)
+        await asyncio.to_thread(self.gate.wait, 60)
 
 
 @pytest.fixture
@@ -83,6 +95,52 @@ def test_a_timeout_is_reported_at_once(node: Node) -> None:
         until(lambda: node.overdue)
         node.gate.set()
     assert (node.overdue[0], node.verdicts) == (True, ["retry"])
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_up_to_max_overdue_handlers_leave_their_slots(
+    node: Node, dead_address: str, caplog: pytest.LogCaptureFixture, is_async: bool
+) -> None:
+    def check(worker: Any) -> None:
+        until(lambda: len(node.receives) > 1)
+        assert worker.state == "working"
+        node.ready += [delivery(in_saga=False), delivery(in_saga=False)]
+        until(lambda: "max_overdue lets" in caplog.text and worker.state == "stalled")
+        assert (len(node.tasks), node.verdicts) == (2, ["retry"])
+        node.gate.set()
+        until(lambda: len(node.tasks) == 3)
+        assert {each.max_messages for each in node.receives} == {1}
+
+    async def check_async() -> None:
+        async with AsyncClient(dead_address) as client, client.queue("q").worker(node.handle_async, **options) as worker:
+            await asyncio.to_thread(check, worker)
+
+    options: Any = {"concurrency": 1, "max_overdue": 1, "timeout": 1}
+    node.poll_seconds, node.ready = 0.01, [delivery(counted=False, in_saga=False)]
+    if is_async:
+        asyncio.run(check_async())
+    else:
+        with node.client.queue("q").worker(node.handle, **options) as worker:
+            check(worker)
+
+
+def test_a_negative_max_overdue_is_refused(node: Node) -> None:
+    with pytest.raises(ValueError, match="expected a max_overdue"):
+        node.client.participant(MemoryInbox(), max_overdue=-1)
+
+
+def test_a_step_keeps_its_slot_until_its_ack_is_answered(node: Node) -> None:
+    node.poll_seconds, node.ready = 0.01, [delivery(counted=False)]
+    node.gate.set()
+    node.may_settle.clear()
+    with node.client.queue("q").worker(node.handle, concurrency=2):
+        until(lambda: node.verdicts)
+        before = len(node.receives)
+        until(lambda: len(node.receives) >= before + 3)
+        asked = {each.max_messages for each in node.receives[1:]}
+        node.may_settle.set()
+        assert asked == {1}
+        until(lambda: node.receives[-1].max_messages == 2)
 
 
 def test_a_withdrawn_step_is_told_to_stop_and_released_when_it_returns(node: Node) -> None:

@@ -44,7 +44,15 @@ export const CANCEL = namesOf<CancelOptions>({ reason: 0 });
 export const LOOK = namesOf<LookOptions>({ withOutputs: 0 });
 export const RESULT = namesOf<ResultOptions>({ timeoutMs: 0, signal: 0, format: 0 });
 export const DECODE = namesOf<DecodeOptions<unknown>>({ decode: 0 });
-export const WORKER = namesOf<WorkerOptions>({ signal: 0, concurrency: 0, leaseMs: 0, drainMs: 0, name: 0, onState: 0 });
+export const WORKER = namesOf<WorkerOptions>({
+  signal: 0,
+  concurrency: 0,
+  maxOverdue: 0,
+  leaseMs: 0,
+  drainMs: 0,
+  name: 0,
+  onState: 0,
+});
 export const PARTICIPANT = namesOf<ParticipantOptions>({ timeoutMs: 0 });
 export const OUTBOX = namesOf<OutboxOptions>({ maxBodyBytes: 0 });
 export const INBOX = namesOf<PostgresInboxOptions>({ keepMarkersMs: 0, isolation: 0 });
@@ -61,7 +69,7 @@ export const SCHEDULE = namesOf<ScheduleSettings>({
 
 /** What applies without an option, unless that is nothing or depends on more than its name. */
 const DEFAULTS: Values = {
-  ...{ delayMs: 0, priority: 4, version: 0, withOutputs: true, concurrency: 8, drainMs: 20_000 },
+  ...{ delayMs: 0, priority: 4, version: 0, withOutputs: true, concurrency: 8, maxOverdue: 0, drainMs: 20_000 },
   ...{ maxBodyBytes: 1 << 20, keepMarkersMs: 30 * DAY_MS, timeZone: "UTC", catchUp: 1 },
 };
 

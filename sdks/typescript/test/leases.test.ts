@@ -30,10 +30,13 @@ interface Script {
   refusals?: Record<string, string>;
   /** How old the leases seem when they arrive. */
   ageSeconds?: bigint;
+  /** Answers each receive at once, with one message at most. So the worker keeps saying how many slots are free. */
+  neverWaits?: boolean;
 }
 
 /** Delivers a message for each name. Its transcript has the items that it has answered, and the client's warnings. */
-async function node(t: TestContext, messages: Record<string, Flags>, { check, refusals = {}, ageSeconds = 0n }: Script = {}) {
+async function node(t: TestContext, messages: Record<string, Flags>, script: Script = {}) {
+  const { check, refusals = {}, ageSeconds = 0n, neverWaits } = script;
   const transcript: string[] = [];
   const left = Object.entries(messages).map(([name, flags]) => ({
     leaseRemaining,
@@ -47,8 +50,10 @@ async function node(t: TestContext, messages: Record<string, Flags>, { check, re
     return reason === undefined ? undefined : { case: "error" as const, value: { code: Code.FailedPrecondition, reason } };
   };
   const { address } = await standIn(t, (router) => {
-    router.rpc(receive, ({ queue, moreQueues, laterStepsFirst, wait }, context) => {
+    router.rpc(receive, ({ queue, moreQueues, laterStepsFirst, maxMessages, wait }, context) => {
       transcript.push(`receive from ${[queue, ...moreQueues].join()} ${laterStepsFirst ? "by step" : "in order"}`);
+      transcript.push(`asks for ${maxMessages}`);
+      if (neverWaits) return { deliveries: left.splice(0, 1) };
       return left.length === 0 && wait?.seconds
         ? hang(context)
         : { deliveries: left.splice(0), waited: { seconds: -ageSeconds } };
@@ -100,6 +105,46 @@ test("a counted lease outlasts the timeout", async (t) => {
       proceed();
       await seen("settled counted: TIMEOUT");
       await seen("settled old: unavailable");
+    },
+  );
+});
+
+test("up to maxOverdue handlers leave their slots", async (t) => {
+  for (const isBeyond of [false, true]) {
+    const messages = { plain: {}, ...(isBeyond && { counted: { limited: true }, third: {} }) };
+    const { queue, gate, proceed, count, seen } = await node(t, messages, { neverWaits: true });
+    await assert.rejects(async () => queue.work(() => gate, { maxOverdue: -1 }), /maxOverdue/);
+    const states: string[] = [];
+    let begun = 0;
+    const options = { concurrency: 1, maxOverdue: 1, timeoutMs: 1_000, onState: (state: string) => void states.push(state) };
+    await during(
+      (signal) => queue.work(() => (begun++, gate), { signal, ...options }),
+      async () => {
+        await (isBeyond ? seen("maxOverdue lets") : seen("asks for 1", 3));
+        assert.deepEqual([states.includes("stalled"), begun, count("settled counted")], [isBeyond, isBeyond ? 2 : 1, 0]);
+        proceed();
+        await seen("asks for", count("asks for") + 3);
+        assert.equal(count("asks for 2"), 0);
+      },
+    );
+  }
+});
+
+test("a step keeps its slot until its ack is answered", async (t) => {
+  let [hasAck, maySettle] = [false, false];
+  const check = () => {
+    hasAck = true;
+    if (!maySettle) throw new ConnectError("not yet", Code.Unavailable);
+  };
+  const { queue, count, seen } = await node(t, { step: { saga: STEP.saga } }, { check, neverWaits: true });
+  await during(
+    (signal) => queue.work(() => undefined, { signal, concurrency: 2 }),
+    async () => {
+      await until("the ack", () => hasAck);
+      await seen("asks for", count("asks for") + 3);
+      maySettle = true;
+      assert.equal(count("asks for 2"), 1);
+      await seen("asks for 2", 2);
     },
   );
 });

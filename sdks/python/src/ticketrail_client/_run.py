@@ -126,6 +126,7 @@ class Run:
         self._leases = Leases(core, settings.lease, self._spawn, self._settled)
         self._tasks: set[asyncio.Task[None]] = set()
         self._running: set[Job] = set()
+        self._overdue: set[Job] = set()
         self._free = settings.concurrency
         self._budgets: dict[bool, Budget] = {}
         self._for_caller_loop: list[tuple[Route, Job]] = []
@@ -305,7 +306,7 @@ class Run:
         """How many handlers can begin now."""
         if self._loop_is_blocked or self._leases.unanswered >= 2 * self._settings.concurrency:
             return 0
-        room = self._free
+        room = max(0, self._free + min(len(self._overdue), self._settings.max_overdue))
         for budget in self._budgets.values():
             room = min(room, budget.room())
         return room
@@ -377,6 +378,8 @@ class Run:
         overdue = {job: deadline for job in self._running if (deadline := job.deadline) is not None and now >= deadline}
         for job in overdue:
             self._time_out(job)
+        self._overdue = set(overdue)
+        self._changed()
         self._leases.keep(now)
         self._give_back_not_begun(now)
         self._watch_for_hang(overdue, now)
@@ -405,7 +408,7 @@ class Run:
         hung_after = max(_HUNG_AFTER_TIMEOUTS * self._timeout, _HUNG_AFTER_MIN)
         self._hangs_under_limit = any(job.is_counted and now - since >= hung_after for job, since in overdue.items())
         has_no_connection = overdue and any(budget.is_all_overdue() for budget in self._budgets.values())
-        if self._over or (len(overdue) < self._settings.concurrency and not has_no_connection):
+        if self._over or (len(overdue) < self._settings.concurrency + self._settings.max_overdue and not has_no_connection):
             self._all_overdue_since, self._is_hung = None, False
         elif self._all_overdue_since is None:
             self._all_overdue_since = now
@@ -435,9 +438,8 @@ class Run:
 
     def _warn_if_running(self, job: Job) -> None:
         if job in self._running:
-            log_failure(
-                job, logging.WARNING, "the handler still runs after its timeout, and keeps its lease, which a limit counts"
-            )
+            text = "the handler still runs after its timeout, and keeps its lease, which a limit counts"
+            log_failure(job, logging.WARNING, f"{text}; max_overdue lets other messages use its slot")
 
     def _dispatch(self, jobs: list[Job]) -> None:
         self._free -= len(jobs)
@@ -463,6 +465,7 @@ class Run:
 
     def _forget(self, job: Job) -> None:
         self._running.discard(job)
+        self._overdue.discard(job)
         for budget in self._budgets.values():
             budget.give_back(job)
 

@@ -63,6 +63,8 @@ class WorkerOptions(TypedDict, total=False):
     """The worker's name in histories. Default: the host's name and the process id."""
     reuse_threads: bool
     """Whether a thread runs many `def` handlers. That is faster, but they share its thread locals. Default: False."""
+    max_overdue: int
+    """How many handlers that are past their timeout do not count towards the concurrency, 0 to 5,000. Default: 0."""
 
 
 def check_keywords(given: Mapping[str, object], known: Any) -> None:
@@ -143,6 +145,9 @@ class WorkerSettings:
         self.concurrency = options.get("concurrency", 8)
         if not isinstance(self.concurrency, int) or not 1 <= self.concurrency <= 5_000:
             raise ValueError(f"expected a concurrency of 1 to 5000, but got {self.concurrency!r}")
+        self.max_overdue = options.get("max_overdue", 0)
+        if not isinstance(self.max_overdue, int) or not 0 <= self.max_overdue <= 5_000:
+            raise ValueError(f"expected a max_overdue of 0 to 5000, but got {self.max_overdue!r}")
         lease, timeout = options.get("lease"), options.get("timeout")
         self.lease = None if lease is None else seconds("lease", lease, 1, 12 * 3_600)
         self.timeout = None if timeout is None else seconds("timeout", timeout, 0.001)

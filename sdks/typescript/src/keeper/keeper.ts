@@ -76,7 +76,7 @@ export class Keeper {
       this.#isHung = true;
       this.#stop();
     };
-    this.#overdue = new Overdue(start.concurrency, { stalled: () => this.#reportState(), allHung });
+    this.#overdue = new Overdue(start.concurrency + start.maxOverdue, { stalled: () => this.#reportState(), allHung });
     const ended = this.#ended.signal;
     this.#settler = new Settler(rpc, ended, (text) => this.#warn(text));
     const events = { over: (held: Held) => this.#onLeaseExpired(held), lost: (held: Held) => this.#lost(held) };
@@ -111,7 +111,8 @@ export class Keeper {
   #startable(): number {
     // While settlements pile up, more messages would only add to them.
     if (this.#isLoopBlocked || this.#settling >= 2 * this.#start.concurrency) return 0;
-    return Math.min(this.#free - this.#rests.count, this.#room, BATCH_MAX);
+    const extra = Math.min(this.#overdue.count, this.#start.maxOverdue);
+    return Math.min(this.#free + extra - this.#rests.count, this.#room, BATCH_MAX);
   }
 
   /** Receives until the stop. Returns the refusal that makes it pointless to go on. */
@@ -233,12 +234,14 @@ export class Keeper {
       // A stop counts no failure.
       if (this.#hasDrained) return;
       held.late = failure;
-      const warning = logLine(held.origin, "is still running after its timeout, and keeps its lease until its handler returns");
+      const text = "is still running after its timeout, and keeps its lease until its handler returns";
+      const warning = logLine(held.origin, `${text}; maxOverdue lets other messages use its slot`);
       held.limit = setTimeout(() => this.#warn(warning), GRACE_MS);
     } else {
       this.#settle(held, failure);
     }
     this.#overdue.add(held.serial, ms, held.isCounted);
+    this.#wake();
   }
 
   #reportState(): void {

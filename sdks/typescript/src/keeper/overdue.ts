@@ -12,13 +12,17 @@ export class Overdue {
   #allHungTimer: NodeJS.Timeout | undefined;
 
   constructor(
-    private readonly concurrency: number,
+    private readonly maxHandlers: number,
     private readonly events: { stalled(): void; allHung(): void },
   ) {}
 
+  get count(): number {
+    return this.#all.size;
+  }
+
   /** One hung handler with a counted lease is enough, because its limit may allow no other. */
   get isStalled(): boolean {
-    return this.#all.size >= this.concurrency || this.#hungCounted.size > 0;
+    return this.#all.size >= this.maxHandlers || this.#hungCounted.size > 0;
   }
 
   add(serial: number, timeoutMs: number, isCounted: boolean): void {
@@ -28,7 +32,7 @@ export class Overdue {
       this.events.stalled();
     };
     this.#all.set(serial, isCounted ? setTimeout(stall, hungMs) : undefined);
-    if (this.#all.size < this.concurrency) return;
+    if (this.#all.size < this.maxHandlers) return;
     this.#allHungTimer ??= setTimeout(() => this.events.allHung(), hungMs);
     this.events.stalled();
   }

@@ -18,6 +18,7 @@ export interface Start {
   /** Whether handlers need connections of a pool. After each batch, the keeper then waits for a `room` message. */
   needsRoom: boolean;
   concurrency: number;
+  maxOverdue: number;
   leaseMs: number | undefined;
   drainMs: number;
   name: string;

@@ -38,6 +38,7 @@ export async function runWorker(core: Core, source: Source, options: WorkerOptio
   const { queues, laterStepsFirst = false } = source;
   const { signal, name = `${hostname()}:${process.pid}` } = options;
   const concurrency = wholeInRange("concurrency", options.concurrency, 1, 5_000) ?? 8;
+  const maxOverdue = wholeInRange("maxOverdue", options.maxOverdue, 0, 5_000) ?? 0;
   const leaseMs = inRange("leaseMs", options.leaseMs, 1_000, 12 * 3_600_000);
   const drainMs = inRange("drainMs", options.drainMs, 0, TIMER_MAX_MS) ?? 20_000;
   if (signal?.aborted) return;
@@ -70,7 +71,7 @@ export async function runWorker(core: Core, source: Source, options: WorkerOptio
         });
         const needsRoom = source.connections !== undefined;
         leaveThread = core.startKeeper(
-          { port: port2, queues, laterStepsFirst, needsRoom, concurrency, leaseMs, drainMs, name },
+          { port: port2, queues, laterStepsFirst, needsRoom, concurrency, maxOverdue, leaseMs, drainMs, name },
           reject,
         );
       },

@@ -89,6 +89,8 @@ export interface WorkerOptions {
   signal?: AbortSignal | undefined;
   /** How many handlers run at a time, 1 to 5,000. Default 8. */
   concurrency?: number | undefined;
+  /** How many handlers that are past their timeout do not count towards the concurrency, 0 to 5,000. Default 0. */
+  maxOverdue?: number | undefined;
   /** The lease, 1 s to 12 h: how long a message waits if this process dies. Default: the queue's. */
   leaseMs?: number | undefined;
   /** How long running handlers may go on once the worker is asked to stop. Default 20 s. */

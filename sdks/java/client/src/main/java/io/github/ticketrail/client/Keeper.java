@@ -63,8 +63,9 @@ final class Keeper implements Runnable {
                 job.task.cancellation.cancel();
             }
             if (job.takeWarning()) {
-                String text = "a handler of " + job.task.queue() + " has not stopped, and keeps its lease until it returns";
-                Log.LOG.log(Level.WARNING, Log.withIds(text + ", because a limit counts it", job.task));
+                String text = "a handler of " + job.task.queue() + " has not stopped, and keeps its lease until it returns"
+                        + ", because a limit counts it; maxOverdue lets other messages use its slot";
+                Log.LOG.log(Level.WARNING, Log.withIds(text, job.task));
             }
             Extension.Builder extension = job.takeExtension();
             if (extension != null) {

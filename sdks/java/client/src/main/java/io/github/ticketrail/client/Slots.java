@@ -15,14 +15,18 @@ final class Slots {
     private static final int UNSETTLED_PER_HANDLER = 3;
 
     private final int concurrency;
+    private final int maxOverdue;
     private final Set<Job> unsettled = new LinkedHashSet<>();
     private int taken;
     private final Set<Job> running = new HashSet<>();
+    /** Those of the running jobs that are past their timeout. */
+    private final Set<Job> overdue = new HashSet<>();
     /** What the receiver waits for. It is woken only when that is so, not for each message. */
     private BooleanSupplier awaited = () -> false;
 
-    Slots(int concurrency) {
+    Slots(int concurrency, int maxOverdue) {
         this.concurrency = concurrency;
+        this.maxOverdue = maxOverdue;
     }
 
     /** Returns how many messages to ask for; 0 after an interrupt. */
@@ -33,7 +37,13 @@ final class Slots {
     }
 
     synchronized int room() {
-        return Math.min(RECEIVE_MAX, Math.min(concurrency - taken, UNSETTLED_PER_HANDLER * concurrency - unsettled.size()));
+        int free = Math.min(concurrency - taken, UNSETTLED_PER_HANDLER * concurrency - unsettled.size());
+        return Math.max(0, Math.min(RECEIVE_MAX, free + Math.min(overdue.size(), maxOverdue)));
+    }
+
+    synchronized void noteOverdue() {
+        running.stream().filter(job -> job.task.cancellation.isOverdue()).forEach(overdue::add);
+        wake();
     }
 
     synchronized boolean awaitReturned(long nanos) {
@@ -76,6 +86,7 @@ final class Slots {
         if (!running.remove(job)) {
             return;
         }
+        overdue.remove(job);
         if (!job.keepsSlot() || !unsettled.contains(job)) {
             taken--;
         }
@@ -97,7 +108,7 @@ final class Slots {
 
     /** Whether each slot has a handler of which this is true. */
     synchronized boolean areAll(Predicate<Cancellation> test) {
-        return running.size() >= concurrency && running.stream().allMatch(job -> test.test(job.task.cancellation));
+        return running.size() >= concurrency + maxOverdue && running.stream().allMatch(job -> test.test(job.task.cancellation));
     }
 
     private void wake() {

@@ -72,7 +72,7 @@ final class WorkLoop {
             request.setLease(Wire.duration(options.lease));
         }
         drain = options.drain.toNanos();
-        slots = new Slots(options.concurrency);
+        slots = new Slots(options.concurrency, options.maxOverdue);
         Executor watching = task -> background.execute(watched(task));
         settler = new Settler(calls, slots, watching);
         keeper = new Keeper(calls, slots, settler, watching, options.lease, this::watchHandlers, this::fail);
@@ -139,6 +139,7 @@ final class WorkLoop {
 
     private void watchHandlers() {
         handlers.tick();
+        slots.noteOverdue();
         if (pool != null) {
             pool.reclaimIfHung();
         }

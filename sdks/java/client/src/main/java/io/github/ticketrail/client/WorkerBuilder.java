@@ -24,6 +24,7 @@ public abstract sealed class WorkerBuilder<B extends WorkerBuilder<B>> permits W
     final TicketrailClient client;
     final Set<String> queues = new LinkedHashSet<>();
     int concurrency = 8;
+    int maxOverdue;
     @Nullable Duration lease;
     Duration drain = Duration.ofSeconds(20);
     @Nullable String name;
@@ -55,6 +56,15 @@ public abstract sealed class WorkerBuilder<B extends WorkerBuilder<B>> permits W
     /** Sets how many handlers run at a time, 1 to 5,000. Default: 8. */
     public B concurrency(int handlers) {
         concurrency = Settings.within("a concurrency", handlers, 1, 5_000);
+        return self();
+    }
+
+    /**
+     * Sets how many handlers that are past their timeout do not count towards the concurrency, 0 to 5,000. They keep their counted
+     * leases. Default: 0.
+     */
+    public B maxOverdue(int handlers) {
+        maxOverdue = Settings.within("a maxOverdue", handlers, 0, 5_000);
         return self();
     }
 

@@ -9,8 +9,8 @@ import org.jspecify.annotations.Nullable;
 /** Opens builders and workers to the Spring Boot starter. */
 final class WorkerHosting extends Hosting {
     @Override
-    public int concurrency(WorkerBuilder<?> builder) {
-        return builder.concurrency;
+    public int maxHandlers(WorkerBuilder<?> builder) {
+        return builder.concurrency + builder.maxOverdue;
     }
 
     @Override

@@ -3,6 +3,7 @@ package io.github.ticketrail.client;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
+import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.google.protobuf.ByteString;
@@ -25,6 +26,7 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.time.Duration;
+import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -166,6 +168,48 @@ class WorkerTest {
         future.run();
         assertEquals("TIMEOUT", settlement("counted").getRetry().getCode());
         assertTrue(worker.isRunning() && worker.state() != Worker.State.STALLED);
+    }
+
+    /** Ends each long poll at once. Returns how many messages each receive so far has asked for. */
+    private List<Integer> neverWait() {
+        List<Integer> asked = new CopyOnWriteArrayList<>();
+        node.on("Receive", bytes -> {
+            asked.add(ReceiveRequest.parseFrom(bytes).getMaxMessages());
+            return ReceiveResponse.newBuilder().addAllDeliveries(Stream.ofNullable(ready.poll()).toList()).build();
+        });
+        return asked;
+    }
+
+    @Test
+    void upToMaxOverdueHandlersLeaveTheirSlots() {
+        List<Integer> asked = neverWait();
+        ready.add(delivery("plain", LONG).build());
+        Worker.Builder builder = worker((body, task) -> end.join()).timeout(Duration.ofSeconds(1)).concurrency(1);
+        assertThrows(IllegalArgumentException.class, () -> builder.maxOverdue(-1));
+        Worker worker = builder.maxOverdue(1).start();
+        Poll.until("another receive", () -> asked.size() > 1);
+        assertEquals(Worker.State.WORKING, worker.state());
+        ready.addAll(List.of(delivery("counted", LONG).setLeaseCounted(true).build(), delivery("third", LONG).build()));
+        Poll.until("the warning and the stall", () -> logged("maxOverdue") == 1 && worker.state() == Worker.State.STALLED);
+        assertEquals(1, ready.size());
+        assertFalse(settled.containsKey("counted"));
+        end.complete("late");
+        settlement("third");
+        assertEquals(Set.of(1), Set.copyOf(asked));
+    }
+
+    @Test
+    void aStepKeepsItsSlotUntilItsAckIsAnswered() {
+        List<Integer> asked = neverWait();
+        bad = "step";
+        ready.add(step(LONG, false));
+        worker((body, task) -> end.complete("done")).concurrency(2).start();
+        Poll.until("the handler", end::isDone);
+        int before = asked.size();
+        Poll.until("more receives", () -> asked.size() >= before + 20);
+        assertEquals(1, Collections.frequency(asked, 2));
+        bad = "";
+        Poll.until("a receive for both slots", () -> asked.lastIndexOf(2) > 0);
     }
 
     /** Only a virtual thread, from Java 21 on, could lose its socket. */

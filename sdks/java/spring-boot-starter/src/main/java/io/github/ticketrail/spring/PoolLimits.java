@@ -80,10 +80,10 @@ final class PoolLimits {
             return;
         }
         int allowed = Math.max(1, size - Math.max(1, size / SPARE_ONE_OF));
-        int wanted = workers.stream().mapToInt(Hosting.get()::concurrency).sum();
+        int wanted = workers.stream().mapToInt(Hosting.get()::maxHandlers).sum();
         if (wanted > allowed) {
             LogFactory.getLog(PoolLimits.class).info("The workers in transactions run " + allowed + " calls at a time together: their "
-                    + "concurrency adds up to " + wanted + ", but the pool has " + size + " connections");
+                    + "concurrency, with max-overdue, adds up to " + wanted + ", but the pool has " + size + " connections");
             Hosting.get().shareConnections(workers, allowed);
             if (workers.stream().anyMatch(worker -> Hosting.get().transactions(worker) == null)) {
                 beans.getBeanProvider(TransactionManager.class).ifUnique(manager -> ConnectionReporter.attach(manager, pool));

@@ -54,6 +54,7 @@ record TicketrailProperties(
      * @param autoStartup Whether the workers start with the application.
      * @param startupWait Longest time for which the workers wait for the application's runners; 0 starts them before those.
      * @param concurrency Number of calls that a worker runs at a time, unless its annotation says otherwise.
+     * @param maxOverdue Number of calls past their timeout that do not count towards the concurrency of a worker.
      * @param drain Time for which running calls may go on when the application stops.
      * @param keepMarkers Time for which the processed markers of listeners in a transaction are kept.
      */
@@ -61,6 +62,7 @@ record TicketrailProperties(
             @DefaultValue("true") boolean autoStartup,
             @DefaultValue("60s") Duration startupWait,
             @DefaultValue("8") int concurrency,
+            @DefaultValue("0") int maxOverdue,
             @DefaultValue("20s") Duration drain,
             @DefaultValue("30d") Duration keepMarkers) {}
 

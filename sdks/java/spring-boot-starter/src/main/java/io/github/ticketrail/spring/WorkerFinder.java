@@ -246,6 +246,7 @@ final class WorkerFinder {
 
     private WorkerBuilder<?> configure(WorkerBuilder<?> worker, Options options) {
         worker.concurrency(options.concurrency.orElse(properties.workers().concurrency())).drain(properties.workers().drain());
+        worker.maxOverdue(properties.workers().maxOverdue());
         options.lease.ifPresent(worker::lease);
         return worker;
     }

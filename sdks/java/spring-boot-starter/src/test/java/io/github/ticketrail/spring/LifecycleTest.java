@@ -125,6 +125,27 @@ class LifecycleTest {
         });
     }
 
+    class Overdue {
+        @Transactional
+        @TicketrailListener(value = "life.overdue", concurrency = "1", timeout = "1s")
+        void print() {
+            begun.incrementAndGet();
+            end.join();
+        }
+    }
+
+    @Test
+    void overdueCallsCountTowardsTheShareOfThePool() throws Exception {
+        var application = withPool(Servers.database("overdue"), 3).withPropertyValues("ticketrail.workers.max-overdue=9");
+        application.withBean(Overdue.class, Overdue::new).run(context -> {
+            RAIL.client().queue("life.overdue").sendMany(Collections.nCopies(10, "job"));
+            // Only a limited share takes its connections back from hung calls.
+            eventually().until(() -> begun.get() > 3);
+            new JdbcTemplate(context.getBean(DataSource.class)).execute("SELECT 1");
+            end.complete(null);
+        });
+    }
+
     static class Flooded {
         final List<String> calls = new CopyOnWriteArrayList<>();
 

@@ -29,8 +29,8 @@ public abstract class Hosting {
         return Objects.requireNonNull(instance);
     }
 
-    /** Returns how many handlers run at a time. */
-    public abstract int concurrency(WorkerBuilder<?> builder);
+    /** Returns how many handlers can run at a time, overdue ones included. */
+    public abstract int maxHandlers(WorkerBuilder<?> builder);
 
     /** Returns the inbox's transactions, if all handlers run in them. */
     public abstract @Nullable Transactions transactions(WorkerBuilder<?> builder);
