@@ -307,7 +307,7 @@ impl Model {
         };
         key.probing_until = key.held_until.map(|until| until + 300_000);
         queue.review(&name, &self.clock);
-        is_known && matches!(verdict, Verdict::Unavailable(it) if it.dependency.is_empty())
+        is_known && matches!(verdict, Verdict::Unavailable(_))
     }
 
     /// Whether a message is a dead letter that would get this key in the queue that it came from.

@@ -84,5 +84,5 @@ pub(crate) fn settled(txn: &mut Txn<'_>, leased: &LeasedMessage, verdict: &Verdi
         }
     };
     key.review(txn)?;
-    Ok(before.is_some() && matches!(verdict, Verdict::Unavailable(unavailable) if unavailable.dependency.is_empty()))
+    Ok(before.is_some() && matches!(verdict, Verdict::Unavailable(_)))
 }
