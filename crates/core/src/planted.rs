@@ -80,6 +80,9 @@ bugs! {
     SecondTurn "second-turn" "a key that moves to the end of the line also keeps its old turn",
     OfferedSurvivesPurge "offered-survives-purge" "a purged queue still counts what its keys offered",
     KeyHoldLifted "key-hold-lifted" "the ack of an earlier lease ends the hold of a key",
+    UndoAmongSteps "undo-among-steps" "an undo waits behind the new steps of its queue",
+    LaterStepCostsTurn "later-step-costs-turn" "a key that is served out of line loses its place in the line",
+    StarvingUnordered "starving-unordered" "of several starving queues, the first that a receive names always goes first",
     // In `core`, in topics with a retention: see `OF_RETENTION`.
     LiveTooEarly "live-too-early" "a subscription goes live without the events that were published while it caught up",
     MissedUncounted "missed-uncounted" "a cursor passes over removed events without counting them",
@@ -138,9 +141,17 @@ impl Bug {
         &[Bug::LiveTooEarly, Bug::MissedUncounted, Bug::RoomUnheard, Bug::WaitRepeatsCopy, Bug::GapHidden];
     /// The bugs of the events of sagas. The tests in `tests/saga_events` catch these.
     pub const OF_EVENTS: &'static [Bug] = &[Bug::EarlySignalLost, Bug::HistoryStartsSaga];
-    /// The bugs of keys. The tests in `tests/keys` catch these.
-    pub const OF_KEYS: &'static [Bug] =
-        &[Bug::KeySlotKept, Bug::KeyForgottenEarly, Bug::SecondTurn, Bug::OfferedSurvivesPurge, Bug::KeyHoldLifted];
+    /// The bugs of keys, and of the order of steps. The tests in `tests/keys` catch these.
+    pub const OF_KEYS: &'static [Bug] = &[
+        Bug::KeySlotKept,
+        Bug::KeyForgottenEarly,
+        Bug::SecondTurn,
+        Bug::OfferedSurvivesPurge,
+        Bug::KeyHoldLifted,
+        Bug::UndoAmongSteps,
+        Bug::LaterStepCostsTurn,
+        Bug::StarvingUnordered,
+    ];
     /// The bugs of restores. The tests in `tests/restore` and `tests/sagas` catch these.
     pub const OF_RESTORES: &'static [Bug] = &[Bug::NumberReused, Bug::MarkIgnored];
     /// The bugs of dependencies. Their histories catch these, in `tests/partners`.

@@ -21,6 +21,8 @@ mod situations;
 
 // What the tests share.
 mod coverage;
+#[path = "language/dice.rs"]
+mod dice;
 mod finds;
 mod group_order;
 mod harness;

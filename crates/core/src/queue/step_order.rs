@@ -9,6 +9,7 @@ use crate::fault::Fault;
 use crate::feature::Feature;
 use crate::ids::QueueId;
 use crate::limits;
+use crate::planted::{Bug, is_planted};
 use crate::queue::lanes::{LaneChoice, LaneKind};
 use crate::queue::receive;
 use crate::state::Txn;
@@ -35,7 +36,7 @@ pub(crate) struct StepOrderRecord {
 
 /// Notes the rank of a saga's message. Returns the lane that it joins.
 pub(crate) fn admit(txn: &mut Txn<'_>, queue: QueueId, rank: u32) -> Result<LaneKind, Fault> {
-    if !txn.header.has(Feature::LaterStepsFirst) {
+    if !txn.header.has(Feature::LaterStepsFirst) || (is_planted(Bug::UndoAmongSteps) && rank == UNDO_RANK) {
         return Ok(LaneKind::Fresh);
     }
     let record = &mut txn.queue_mut(queue)?.record;
@@ -78,7 +79,7 @@ pub(crate) fn plan(txn: &mut Txn<'_>, queues: &[QueueId], named: usize) -> Resul
         let mut add = |rank: u32, overtaken: u64, lanes, lanes_if_starving| {
             ranked.push((Reverse((rank, overtaken)), Visit { lanes, ..Visit::whole(queue) }));
             if overtaken >= patience {
-                starving.push(Visit { queue, lanes: lanes_if_starving, most: 1 });
+                starving.push((Reverse(overtaken), Visit { queue, lanes: lanes_if_starving, most: 1 }));
             }
         };
         if order.highest_rank > order.lowest_rank() {
@@ -88,8 +89,12 @@ pub(crate) fn plan(txn: &mut Txn<'_>, queues: &[QueueId], named: usize) -> Resul
             add(order.lowest_rank(), order.overtaken, LaneChoice::InTurn, LaneChoice::InTurn);
         }
     }
+    // Queues that wait for a shared limit may all be starving whenever it has room for one.
+    if !is_planted(Bug::StarvingUnordered) {
+        starving.sort_by_key(|(precedence, _)| *precedence);
+    }
     ranked.sort_by_key(|(precedence, _)| *precedence);
-    Ok(starving.into_iter().chain(ranked.into_iter().map(|(_, visit)| visit)).collect())
+    Ok(starving.into_iter().map(|(_, visit)| visit).chain(ranked.into_iter().map(|(_, visit)| visit)).collect())
 }
 
 /// Notes what a receive has got: `taken` has the count of each visit. A visit that got nothing was overtaken too, since

@@ -3,6 +3,7 @@
 mod changes;
 mod cost;
 mod order;
+mod order_model;
 mod overdue;
 mod sagas;
 mod sizes;
@@ -20,7 +21,7 @@ use ticketrail_core::{
 use crate::tombstones::Tombstones;
 use crate::words::MORNING;
 
-/// Each planted bug of keys is caught by a script.
+/// Each planted bug of keys is caught by a test.
 #[cfg(feature = "planted")]
 #[test]
 fn each_bug_is_caught() -> std::io::Result<()> {
@@ -31,6 +32,9 @@ fn each_bug_is_caught() -> std::io::Result<()> {
         (Bug::SecondTurn, "golden::keys_take_turns"),
         (Bug::OfferedSurvivesPurge, "golden::keys_outlive_a_purge"),
         (Bug::KeyHoldLifted, "golden::keys_are_held_by_workers"),
+        (Bug::UndoAmongSteps, "keys::order_model::each_delivery_is_one_that_the_model_expects"),
+        (Bug::LaterStepCostsTurn, "keys::order::the_later_steps_of_a_key_do_not_starve_its_new_ones"),
+        (Bug::StarvingUnordered, "keys::order::they_also_take_turns_under_a_shared_limit"),
     ];
     crate::planting::are_caught(Bug::OF_KEYS, &caught)
 }
@@ -73,6 +77,8 @@ struct Labels {
 
 impl Labels {
     fn new(settings: QueueSettings) -> Self {
+        #[cfg(feature = "planted")]
+        crate::planting::plant_named();
         let mut labels = Self::default();
         labels.does(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }));
         labels.does(Command::CreateQueue(CreateQueue { queue: Some(queue("labels")), settings: Some(settings) }));

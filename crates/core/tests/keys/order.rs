@@ -101,6 +101,42 @@ fn they_also_take_turns_under_a_shared_limit() {
         assert_eq!(step_of(&delivery).0, expected);
         shop.settles(&delivery, output(""));
     }
+    // During each job, a queue without that limit overtakes both until they starve.
+    for expected in ["b-1", "a-2", "b-2"] {
+        let delivery = receive(&mut shop, "abc", 8).remove(0);
+        assert_eq!(step_of(&delivery).0, expected);
+        shop.sends_to("c", (0..100).map(sold_by).collect());
+        assert_eq!(receive(&mut shop, "abc", 100).len(), 100);
+        shop.settles(&delivery, output(""));
+    }
+}
+
+#[test]
+fn the_later_steps_of_a_key_do_not_starve_its_new_ones() {
+    let mut shop = Shop::empty();
+    shop.creates("a", by_seller());
+    flood(&mut shop, "a", 3);
+    flood(&mut shop, "ba", 1);
+    shop.works("b");
+    let order: Vec<_> = receive(&mut shop, "a", 4).iter().map(|delivery| step_of(delivery).0).collect();
+    assert_eq!(order, ["ba-0", "a-0", "a-1", "a-2"]);
+}
+
+#[test]
+fn returned_first_steps_delay_only_the_undos_of_their_own_queue() {
+    for (queues, expected) in [("ab", 0), ("ub", 20)] {
+        let mut shop = Shop::empty();
+        flood(&mut shop, queues, 21);
+        let first_steps = receive(&mut shop, queues, 21);
+        shop.settles(&first_steps[0], output(""));
+        for delivery in &first_steps[1..] {
+            shop.settles(delivery, Verdict::Release(Release {}));
+        }
+        let second = receive(&mut shop, queues, 1).remove(0);
+        shop.settles(&second, Verdict::Reject(Failure::default()));
+        let is_undo = |delivery: Delivery| delivery.saga.is_some_and(|of| of.message.undo);
+        assert_eq!(receive(&mut shop, "abu", 21).into_iter().position(is_undo), Some(expected));
+    }
 }
 
 #[test]

@@ -124,6 +124,8 @@ pub(crate) enum Next {
 pub(crate) struct Turn {
     key: KeyState,
     number: u64,
+    /// Whether the delivery counts towards the key's weight. One out of line does not, or the key's new steps might never get a turn.
+    uses_weight: bool,
     /// Its lane in the key.
     pub kind: LaneKind,
     /// Its place.
@@ -146,7 +148,8 @@ pub(crate) fn next(txn: &mut Txn<'_>, queue: QueueId, choice: LaneChoice, passed
         if choice == LaneChoice::OnlyReturned
             && let Some(key) = later_steps::next(txn, queue, priority)?
         {
-            return Turn::of(txn, key, priority, choice).map(Box::new).map(Next::Key);
+            let turn = Turn::of(txn, key, priority, choice)?;
+            return Ok(Next::Key(Box::new(Turn { uses_weight: is_planted(Bug::LaterStepCostsTurn), ..turn })));
         }
         if older.ready() > 0 && (turns.count == 0 || turns.older_is_next) {
             return Ok(Next::Lane((priority, older.next_kind(choice))));
@@ -195,16 +198,16 @@ impl Turn {
             txn.put(record_key(key.queue, &key.name), &key.record);
         }
         let place = message::place(&entry.place, &keys::queue(key.queue))?;
-        Ok(Self { key, number, kind, place, return_number: entry.return_number })
+        Ok(Self { key, number, uses_weight: true, kind, place, return_number: entry.return_number })
     }
 
     /// Takes the message out of its lanes, for a lease. Returns its key.
     pub(crate) fn take(self, txn: &mut Txn<'_>) -> Result<String, Fault> {
-        let Self { mut key, number, kind, place, return_number } = self;
+        let Self { mut key, number, uses_weight, kind, place, return_number } = self;
         let (queue, priority, weight, name) = (place.queue, place.priority, key.limits.weight, key.name.clone());
         let lanes = key.lanes(priority)?;
         lanes.contested = lanes.contested.wrapping_add((lanes.fresh.count > 0 && lanes.returned.count > 0).into());
-        lanes.served = lanes.served.saturating_add(1);
+        lanes.served = lanes.served.saturating_add(uses_weight.into());
         let record = &mut txn.queue_mut(queue)?.record;
         let has_older = record.lane_without_keys(priority).ready() > 0;
         let is_alone = record.change_turns(priority, |turns| {
