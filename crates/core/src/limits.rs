@@ -315,6 +315,8 @@ pub const SCAN_KEYS: usize = 1_000;
 pub const SCAN_NUMBERS: u64 = 1_000;
 /// A receive skips at most this many turns whose keys are held or have left the line. The next receive continues at the next turn.
 pub const RECEIVE_TURNS: usize = 200;
+/// A search for a later step reads this many numbers of a lane at a time. A read that finds none counts as a skipped turn.
+pub const NUMBERS_PER_TURN: u64 = 32;
 /// Expired messages that one receive ends. With each, up to [`HISTORY`] records of failures are deleted or moved.
 pub const RECEIVE_EXPIRED: usize = 200;
 /// Messages that one Tick moves to a dead-letter queue behind the head of their group.

@@ -19,6 +19,7 @@ pub(crate) mod group_move;
 pub(crate) mod hold;
 pub(crate) mod index;
 pub(crate) mod key;
+pub(crate) mod lane_search;
 pub(crate) mod lanes;
 pub(crate) mod lease;
 pub(crate) mod lease_expiry;

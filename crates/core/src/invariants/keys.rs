@@ -101,6 +101,7 @@ fn check_queue(image: &Image, id: u64, queue: &QueueRecord, stored: &OfQueue) ->
 fn of_messages<'a>(image: &'a Image, id: u64, stored: &OfQueue) -> Result<BTreeMap<&'a str, Found>, String> {
     let mut found = BTreeMap::<&str, Found>::new();
     let (mut first_keyed, mut last_older) = (BTreeMap::<u8, u64>::new(), BTreeMap::<u8, u64>::new());
+    let mut later_steps = BTreeMap::new();
     let of_queue = |(at, _): &(&At, _)| at.0 == id;
     for (at, (_, message)) in image.live().filter(of_queue) {
         let state = message.state(image.states.get(at).copied(), image.leases.contains_key(at)).unwrap_or_default();
@@ -122,7 +123,8 @@ fn of_messages<'a>(image: &'a Image, id: u64, stored: &OfQueue) -> Result<BTreeM
         *first = number.min(*first);
         let entry =
             stored.entries.get(&entry_key(QueueId(id), &message.key, priority, state.key_lane(), state.key_entry));
-        if entry.map(|entry| (entry.place.sequence, entry.return_number)) != Some((at.1, number)) {
+        let expected = (at.1, number, state.is_later_step);
+        if entry.map(|entry| (entry.place.sequence, entry.return_number, entry.is_later_step)) != Some(expected) {
             return Err(format!("message {at:?} is ready with {state:?}, but its key has the entry {entry:?}"));
         }
         let lanes = stored
@@ -136,6 +138,12 @@ fn of_messages<'a>(image: &'a Image, id: u64, stored: &OfQueue) -> Result<BTreeM
         if !lane.is_some_and(|lane| (lane.head..=lane.last).contains(&state.key_entry)) {
             return Err(format!("message {at:?} has the entry {}, which is outside {lane:?}", state.key_entry));
         }
+        let counted = lanes.and_then(|lanes| lanes.later_steps);
+        let (_, numbers) = later_steps.entry((&message.key, priority)).or_insert((counted, Vec::new()));
+        numbers.extend(state.is_later_step.then_some(state.key_entry));
+    }
+    for (counted, numbers) in later_steps.into_values() {
+        super::lanes::check_later_steps(id, counted, &numbers)?;
     }
     match first_keyed.iter().find(|(priority, first)| last_older.get(priority).is_some_and(|last| last > first)) {
         Some((priority, _)) => {

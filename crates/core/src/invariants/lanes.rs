@@ -3,6 +3,15 @@
 use std::collections::BTreeSet;
 
 use super::Image;
+use crate::queue::lane_search::LaterSteps;
+
+/// A returned lane counts its later steps, which have these numbers, and none is before its cursor.
+pub(super) fn check_later_steps(queue: u64, counted: Option<LaterSteps>, numbers: &[u64]) -> Result<(), String> {
+    let is_right = counted.map_or(numbers.is_empty(), |LaterSteps { count, cursor }| {
+        u64::try_from(numbers.len()) == Ok(count) && numbers.iter().min().is_some_and(|first| cursor <= *first)
+    });
+    if is_right { Ok(()) } else { Err(format!("queue {queue}: {counted:?} counted, but found at {numbers:?}")) }
+}
 
 pub(super) fn check(image: &Image) -> Result<(), String> {
     for (id, q) in &image.queues {
@@ -46,6 +55,9 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
         }
         for priority in 0..=9 {
             let lane = q.lane(priority);
+            let entries = image.returned.range((*id, priority, lane.returned_head)..=(*id, priority, u64::MAX));
+            let later: Vec<_> = entries.filter(|(_, entry)| entry.is_later_step).map(|(at, _)| at.2).collect();
+            check_later_steps(*id, lane.later_steps, &later)?;
             let in_fresh = fresh.iter().filter(|place| place.0 == priority).count();
             let in_returned = found.iter().filter(|place| place.0 == priority).count();
             let counted = (u64::try_from(in_fresh), u64::try_from(in_returned));

@@ -7,6 +7,7 @@ use crate::ids::{Place, PlaceRecord, QueueId, Space};
 use crate::query::MessageState;
 use crate::queue::group::DelayedHeadRecord;
 use crate::queue::key::{self, AfterLease};
+use crate::queue::lane_search::LaterSteps;
 use crate::queue::lanes::{LaneKind, ReturnRecord};
 use crate::queue::lease::LeaseRecord;
 use crate::queue::message::{MessageRecord, StateRecord, StoredMessage};
@@ -44,10 +45,17 @@ pub(crate) fn put_state(txn: &mut Txn<'_>, place: Place, state: &StateRecord) {
 /// Makes a stored message ready: adds it at the end of the returned lane, and stores that in its state. In a queue with keys, one that
 /// has none joins the empty key.
 pub(crate) fn push_returned(txn: &mut Txn<'_>, place: Place, state: &mut StateRecord) -> Result<(), Fault> {
-    let is_keyed = txn.existing_queue(place.queue)?.is_keyed();
+    let queue = txn.existing_queue(place.queue)?;
+    let is_keyed = queue.is_keyed();
+    let mut message: Option<MessageRecord> = None;
+    if is_keyed || queue.record.has_ranks() {
+        message = Some(txn.existing("a message that becomes ready", &keys::message(place))?);
+    }
+    if let Some(rank) = message.as_ref().and_then(|message| message.rank) {
+        state.is_later_step = txn.queue_mut(place.queue)?.record.note_rank(rank);
+    }
     add_returned(txn, place, state, is_keyed)?;
-    if is_keyed {
-        let message: MessageRecord = txn.existing("a message that becomes ready", &keys::message(place))?;
+    if let Some(message) = message.filter(|_| is_keyed) {
         key::add_ready(txn, place, &message.key, LaneKind::Returned, state)?;
     } else {
         txn.wake(place.queue);
@@ -68,23 +76,38 @@ fn add_returned(txn: &mut Txn<'_>, place: Place, state: &mut StateRecord, is_key
     let record = &mut txn.queue_mut(place.queue)?.record;
     record.last_return = record.last_return.saturating_add(1);
     let number = record.last_return;
+    let (gets_holes, is_later_step) = (is_keyed || record.has_ranks(), state.is_later_step && !is_keyed);
     record.change_lane(place.priority, |lane| {
-        if is_keyed && lane.returned == 0 {
+        if gets_holes && lane.returned == 0 {
             lane.returned_head = number;
+        }
+        if is_later_step {
+            lane.later_steps = Some(LaterSteps::with(lane.later_steps, number));
         }
         lane.returned = lane.returned.saturating_add(1);
     });
     state.due_ms = None;
     state.return_number = Some(number);
     let space_priority = place.space_priority().into();
-    let entry = ReturnRecord { space_priority, sequence: place.sequence, since_ms };
+    let entry = ReturnRecord { space_priority, sequence: place.sequence, since_ms, is_later_step };
     txn.put(keys::returned(place.queue, place.priority, number), &entry);
     Ok(())
 }
 
-/// Takes a message with a key out of the returned lane, wherever it is there.
+fn delete_returned(txn: &mut Txn<'_>, place: Place, number: u64) -> Result<(), Fault> {
+    let key = keys::returned(place.queue, place.priority, number);
+    if let Some(later) = txn.existing_queue(place.queue)?.record.lane(place.priority).later_steps
+        && txn.existing::<ReturnRecord>("a message in the returned lane", &key)?.is_later_step
+    {
+        txn.queue_mut(place.queue)?.record.change_lane(place.priority, |lane| lane.later_steps = later.without(number));
+    }
+    txn.overlay.delete(key);
+    Ok(())
+}
+
+/// Takes a later step or a message with a key out of the returned lane, wherever it is there.
 pub(crate) fn leave_returned(txn: &mut Txn<'_>, place: Place, number: u64) -> Result<(), Fault> {
-    txn.overlay.delete(keys::returned(place.queue, place.priority, number));
+    delete_returned(txn, place, number)?;
     let record = &mut txn.queue_mut(place.queue)?.record;
     let end = record.last_return.saturating_add(1);
     record.change_lane(place.priority, |lane| {
@@ -100,7 +123,7 @@ pub(crate) fn leave_returned(txn: &mut Txn<'_>, place: Place, number: u64) -> Re
 /// behind it.
 pub(crate) fn take_first(txn: &mut Txn<'_>, place: Place, return_number: Option<u64>) -> Result<(), Fault> {
     if let Some(number) = return_number {
-        txn.overlay.delete(keys::returned(place.queue, place.priority, number));
+        delete_returned(txn, place, number)?;
     }
     let record = &mut txn.queue_mut(place.queue)?.record;
     let (kind, number) = LaneKind::of(place, return_number);
@@ -135,7 +158,7 @@ fn leave_lanes(txn: &mut Txn<'_>, found: &StoredMessage, state: &StateRecord) ->
         return key::heads::advance(txn, place.queue);
     }
     if let Some(number) = state.return_number {
-        txn.overlay.delete(keys::returned(place.queue, place.priority, number));
+        delete_returned(txn, place, number)?;
     }
     let queue = txn.queue_mut(place.queue)?;
     let (kind, number) = LaneKind::of(place, state.return_number);

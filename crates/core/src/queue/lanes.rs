@@ -6,6 +6,7 @@ use crate::keys::{self, Builder, Key, Tag, rank};
 use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::queue::counters::QueueRecord;
+use crate::queue::lane_search::LaterSteps;
 use crate::queue::message;
 use crate::queue::message::MessageRecord;
 use crate::records::decode;
@@ -39,6 +40,9 @@ pub(crate) struct LaneRecord {
     /// The same for the returned lane.
     #[prost(bool, tag = "8")]
     pub returned_holed: bool,
+    /// The later steps without a key in the returned lane.
+    #[prost(message, optional, tag = "9")]
+    pub later_steps: Option<LaterSteps>,
 }
 
 /// A message in the returned lane.
@@ -53,12 +57,15 @@ pub(crate) struct ReturnRecord {
     /// Since when it is ready, on cluster time.
     #[prost(uint64, tag = "3")]
     pub since_ms: u64,
+    /// Whether its lane counts it among its [`LaterSteps`].
+    #[prost(bool, tag = "4")]
+    pub is_later_step: bool,
 }
 
 impl ReturnRecord {
     /// The message's place in `queue`. The record is stored under `key`.
     pub(crate) fn place(&self, queue: QueueId, key: &[u8]) -> Result<Place, Fault> {
-        let ReturnRecord { space_priority, sequence, since_ms: _ } = *self;
+        let ReturnRecord { space_priority, sequence, .. } = *self;
         message::place(&PlaceRecord { queue: queue.0, space_priority, sequence }, key)
     }
 }
@@ -86,17 +93,20 @@ pub(crate) enum LaneChoice {
     InTurn,
     /// The fresh lane.
     FreshFirst,
-    /// The returned lane. The receive leaves the queue when the next message is a fresh one.
-    OnlyReturned,
+    /// In turn, but the fresh lane if the returned one has only later steps.
+    EarlySteps,
+    /// The later steps in the returned lane. The receive leaves the queue when there are none.
+    OnlyLaterSteps,
 }
 
 impl LaneChoice {
     /// The lane of the next delivery, by the messages in each lane and the deliveries made while neither was empty.
-    pub(crate) fn next(self, returned: u64, fresh: u64, contested: u64) -> LaneKind {
+    pub(crate) fn next(self, returned: u64, later: Option<LaterSteps>, fresh: u64, contested: u64) -> LaneKind {
         let is_fresh_turn = match self {
-            LaneChoice::InTurn => contested % FRESH_TURN == FRESH_TURN - 1,
+            LaneChoice::EarlySteps if later.is_some_and(|later| later.count == returned) => true,
+            LaneChoice::InTurn | LaneChoice::EarlySteps => contested % FRESH_TURN == FRESH_TURN - 1,
             LaneChoice::FreshFirst => true,
-            LaneChoice::OnlyReturned => false,
+            LaneChoice::OnlyLaterSteps => false,
         };
         if returned == 0 || (fresh > 0 && is_fresh_turn) { LaneKind::Fresh } else { LaneKind::Returned }
     }
@@ -124,7 +134,7 @@ impl LaneRecord {
 
     /// The lane that the next delivery comes from.
     pub(crate) fn next_kind(&self, choice: LaneChoice) -> LaneKind {
-        choice.next(self.returned, self.fresh, self.turn)
+        choice.next(self.returned, self.later_steps, self.fresh, self.turn)
     }
 
     /// How many messages one scan of a lane reads, if `wanted` are wanted. Among deleted keys it reads only one: if it

@@ -147,6 +147,9 @@ pub(crate) struct MessageRecord {
     /// The state of a new, ready message with a key, until it has a [`StateRecord`] of its own. Most never get one.
     #[prost(message, optional, boxed, tag = "22")]
     pub first_state: Option<Box<StateRecord>>,
+    /// The [rank](crate::queue::step_order) of a saga's step or undo.
+    #[prost(uint32, optional, tag = "23")]
+    pub rank: Option<u32>,
 }
 
 /// What changes of a message. A message that was never returned, delayed, blocked or moved has none.
@@ -207,6 +210,9 @@ pub(crate) struct StateRecord {
     /// Whether that lane is the fresh one.
     #[prost(bool, tag = "19")]
     pub fresh_in_key: bool,
+    /// In the returned lane: whether it ranked above its queue when it joined.
+    #[prost(bool, tag = "20")]
+    pub is_later_step: bool,
 }
 
 /// The key of the message at a place.

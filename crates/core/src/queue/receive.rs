@@ -20,6 +20,7 @@ use crate::query::{MessageState, answer, size};
 use crate::queue::dead_letter::DeadLetterRecord;
 use crate::queue::key::heads;
 use crate::queue::key::turns::{self, Next};
+use crate::queue::lane_search::locate;
 use crate::queue::lanes::{self, Lane, LaneChoice, LaneKind, ReturnRecord};
 use crate::queue::lease::{self, LeaseRecord, LeasedMessage};
 use crate::queue::message::{MessageRecord, StateRecord};
@@ -325,10 +326,9 @@ fn deliver(txn: &mut Txn<'_>, visit: Visit, command: &Receive, delivered: &mut D
             true => turns::next(txn, id, visit.lanes, &mut delivered.passed)?,
             false => txn.existing_queue(id)?.record.next_lane(visit.lanes).map_or(Next::Nothing, Next::Lane),
         };
-        let only_returned = visit.lanes == LaneChoice::OnlyReturned;
+        let next = locate(txn, id, next, visit.lanes, &mut delivered.passed)?;
         let (LaneEntry { place, return_number, message }, turn) = match next {
-            Next::Lane((_, LaneKind::Fresh)) if only_returned => return Ok(true),
-            Next::Key(turn) if only_returned && turn.kind == LaneKind::Fresh => return Ok(true),
+            Next::Step(place, number) => (LaneEntry { place, return_number: Some(number), message: None }, None),
             Next::Lane(lane) => (ahead.next(txn, lane, most.saturating_sub(delivered.count))?, None),
             Next::Key(turn) => {
                 (LaneEntry { place: turn.place, return_number: Some(turn.return_number), message: None }, Some(turn))
@@ -378,7 +378,9 @@ fn deliver(txn: &mut Txn<'_>, visit: Visit, command: &Receive, delivered: &mut D
         delivered.bytes = delivered.bytes.saturating_add(bytes);
         delivered.count = delivered.count.saturating_add(1);
         let counted_by = turn.map(|turn| turn.take(txn)).transpose()?;
-        if counted_by.is_none() {
+        if let (None, LaneChoice::OnlyLaterSteps, Some(number)) = (&counted_by, visit.lanes, return_number) {
+            index::leave_returned(txn, place, number)?;
+        } else if counted_by.is_none() {
             txn.queue_mut(id)?.record.count_turn(place.priority);
             index::take_first(txn, place, return_number)?;
         }

@@ -1,6 +1,6 @@
 //! The order of a receive with `later_steps_first`: undos, then the steps with the most steps before them.
 //!
-//! A queue has the rank of the earliest step that was sent to it since it was empty. Later steps go to its returned lane, which has the
+//! A queue has the rank of the earliest step that was sent to it since it was empty. Later steps go to its returned lane, and share the
 //! rank of the latest one. So a queue with only one step keeps its messages in the fresh lane, where they cost least.
 
 use std::cmp::Reverse;
@@ -10,7 +10,9 @@ use crate::feature::Feature;
 use crate::ids::QueueId;
 use crate::limits;
 use crate::planted::{Bug, is_planted};
+use crate::queue::counters::QueueRecord;
 use crate::queue::lanes::{LaneChoice, LaneKind};
+use crate::queue::message::MessageRecord;
 use crate::queue::receive;
 use crate::state::Txn;
 
@@ -34,21 +36,39 @@ pub(crate) struct StepOrderRecord {
     later_steps_overtaken: u64,
 }
 
-/// Notes the rank of a saga's message. Returns the lane that it joins.
-pub(crate) fn admit(txn: &mut Txn<'_>, queue: QueueId, rank: u32) -> Result<LaneKind, Fault> {
+impl QueueRecord {
+    /// Whether a message with a rank was ever sent to it.
+    pub(crate) fn has_ranks(&self) -> bool {
+        self.step_order.is_some_and(|order| order.lowest_rank.is_some())
+    }
+
+    /// Notes the rank of a message that becomes ready. Returns whether it is a later step.
+    pub(crate) fn note_rank(&mut self, rank: u32) -> bool {
+        let order = self.step_order.get_or_insert_default();
+        let lowest = order.lowest_rank.unwrap_or(rank).min(rank);
+        (order.lowest_rank, order.highest_rank) = (Some(lowest), order.highest_rank.max(rank));
+        rank > lowest
+    }
+}
+
+/// Gives a saga's new message its rank. Returns the lane that it joins.
+pub(crate) fn admit(
+    txn: &mut Txn<'_>,
+    queue: QueueId,
+    message: &mut MessageRecord,
+    rank: u32,
+) -> Result<LaneKind, Fault> {
     if !txn.header.has(Feature::LaterStepsFirst) || (is_planted(Bug::UndoAmongSteps) && rank == UNDO_RANK) {
         return Ok(LaneKind::Fresh);
     }
     let record = &mut txn.queue_mut(queue)?.record;
     // Definitions change. An undo does not reset the ranks, or it would stand among the steps that follow it.
-    if record.ready == 0 && rank != UNDO_RANK {
+    if record.ready == 0 && record.delayed == 0 && rank != UNDO_RANK {
         record.step_order = None;
         record.later_step_keys.clear();
     }
-    let order = record.step_order.get_or_insert_default();
-    let lowest = order.lowest_rank.unwrap_or(rank).min(rank);
-    (order.lowest_rank, order.highest_rank) = (Some(lowest), order.highest_rank.max(rank));
-    Ok(if rank > lowest { LaneKind::Returned } else { LaneKind::Fresh })
+    message.rank = Some(rank);
+    Ok(if record.note_rank(rank) { LaneKind::Returned } else { LaneKind::Fresh })
 }
 
 /// One visit of a receive to a queue.
@@ -83,8 +103,13 @@ pub(crate) fn plan(txn: &mut Txn<'_>, queues: &[QueueId], named: usize) -> Resul
             }
         };
         if order.highest_rank > order.lowest_rank() {
-            add(order.highest_rank, order.later_steps_overtaken, LaneChoice::OnlyReturned, LaneChoice::OnlyReturned);
-            add(order.lowest_rank(), order.overtaken, LaneChoice::InTurn, LaneChoice::FreshFirst);
+            add(
+                order.highest_rank,
+                order.later_steps_overtaken,
+                LaneChoice::OnlyLaterSteps,
+                LaneChoice::OnlyLaterSteps,
+            );
+            add(order.lowest_rank(), order.overtaken, LaneChoice::InTurn, LaneChoice::EarlySteps);
         } else {
             add(order.lowest_rank(), order.overtaken, LaneChoice::InTurn, LaneChoice::InTurn);
         }
@@ -105,7 +130,7 @@ pub(crate) fn note(txn: &mut Txn<'_>, visits: &[Visit], taken: &[usize]) -> Resu
     for (visit, count) in visits.iter().zip(taken).rev() {
         let before = txn.existing_queue(visit.queue)?.record.step_order.unwrap_or_default();
         let mut order = before;
-        let overtaken = if visit.lanes == LaneChoice::OnlyReturned {
+        let overtaken = if visit.lanes == LaneChoice::OnlyLaterSteps {
             &mut order.later_steps_overtaken
         } else {
             &mut order.overtaken

@@ -8,7 +8,6 @@ use bytes::Bytes;
 use crate::fault::{Fault, broken};
 use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::query::{FailureInfo, MessageState, SagaDelivery, SagaMessage, SagaOutput, answer};
-use crate::queue::key::later_steps;
 use crate::queue::key::source::{self, Source};
 use crate::queue::lanes::LaneKind;
 use crate::queue::lease::LeaseRecord;
@@ -109,14 +108,11 @@ pub(crate) fn put(
     if bounds::exceeded_capacity(&queue.config, &queue.record, message.size).is_some() {
         queue.record.over_bound = queue.record.over_bound.saturating_add(1);
     }
-    let message =
+    let mut message =
         MessageRecord { enqueued_at_ms: txn.header.cluster_ms, key: source::in_queue(txn, id, key)?, ..message };
-    match rank.map_or(Ok(LaneKind::Fresh), |rank| step_order::admit(txn, id, rank))? {
+    match rank.map_or(Ok(LaneKind::Fresh), |rank| step_order::admit(txn, id, &mut message, rank))? {
         LaneKind::Fresh => enqueue::put_ready(txn, id, priority, message, None),
-        LaneKind::Returned => {
-            later_steps::note(txn, id, &message.key)?;
-            enqueue::put_ahead(txn, id, priority, &message)
-        }
+        LaneKind::Returned => enqueue::put_ahead(txn, id, priority, &message),
     }
 }
 

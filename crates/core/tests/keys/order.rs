@@ -122,20 +122,63 @@ fn the_later_steps_of_a_key_do_not_starve_its_new_ones() {
     assert_eq!(order, ["ba-0", "a-0", "a-1", "a-2"]);
 }
 
-#[test]
-fn returned_first_steps_delay_only_the_undos_of_their_own_queue() {
-    for (queues, expected) in [("ab", 0), ("ub", 20)] {
+/// A shop whose queue `u` has no keys, 30 keys, or all messages under one key.
+fn shops() -> [Shop; 3] {
+    let one_key = QueueSettings { key_by: Some("header:absent".into()), ..by_seller() };
+    [QueueSettings::default(), by_seller(), one_key].map(|settings| {
         let mut shop = Shop::empty();
-        flood(&mut shop, queues, 21);
-        let first_steps = receive(&mut shop, queues, 21);
-        shop.settles(&first_steps[0], output(""));
-        for delivery in &first_steps[1..] {
-            shop.settles(delivery, Verdict::Release(Release {}));
+        shop.creates("u", settings);
+        shop
+    })
+}
+
+fn release(shop: &mut Shop, deliveries: &[Delivery]) {
+    for delivery in deliveries {
+        shop.settles(delivery, Verdict::Release(Release {}));
+    }
+}
+
+#[test]
+fn returned_first_steps_delay_no_later_step_and_no_undo() {
+    for queues in ["ab", "ub", "uu"] {
+        for mut shop in shops() {
+            flood(&mut shop, queues, 90);
+            let first_steps = receive(&mut shop, queues, 90);
+            for half in first_steps.chunks(45) {
+                release(&mut shop, &half[1..]);
+                shop.settles(&half[0], output(""));
+            }
+            for delivery in receive(&mut shop, queues, 2) {
+                assert_eq!(step_of(&delivery).1, "s1", "{queues}");
+                shop.settles(&delivery, Verdict::Reject(Failure::default()));
+            }
+            for attempt in 1..=2 {
+                let undos = receive(&mut shop, "abu", 2);
+                let count = undos.iter().flat_map(|delivery| &delivery.saga).filter(|of| of.message.undo).count();
+                assert_eq!(count, 2, "{queues}, attempt {attempt}");
+                release(&mut shop, &undos);
+            }
+            assert_eq!(receive(&mut shop, "abu", 100).len(), 90);
         }
-        let second = receive(&mut shop, queues, 1).remove(0);
-        shop.settles(&second, Verdict::Reject(Failure::default()));
-        let is_undo = |delivery: Delivery| delivery.saga.is_some_and(|of| of.message.undo);
-        assert_eq!(receive(&mut shop, "abu", 21).into_iter().position(is_undo), Some(expected));
+    }
+}
+
+#[test]
+fn later_steps_that_keep_returning_starve_neither_new_nor_returned_first_steps() {
+    for mut shop in shops() {
+        flood(&mut shop, "uu", 6);
+        let first_steps = receive(&mut shop, "u", 5);
+        release(&mut shop, &first_steps[2..]);
+        for delivery in &first_steps[..2] {
+            shop.settles(delivery, output(""));
+        }
+        let mut served = BTreeSet::new();
+        for _ in 0..6 * 33 {
+            let deliveries = receive(&mut shop, "u", 1);
+            served.insert(step_of(&deliveries[0]));
+            release(&mut shop, &deliveries);
+        }
+        assert_eq!(served.len(), 6, "{served:?}");
     }
 }
 

@@ -1,7 +1,7 @@
 //! The reference model of "Later steps first" in docs/reference/queue-rules.md, beside random sagas that share queues.
 //!
-//! It predicts the queue and the rank of each delivery. It leaves open which key is next out of line, and which lane is next in a queue
-//! with only one rank.
+//! It predicts the queue and the rank of each delivery. It leaves open which key is next out of line, and whether a new or a returned
+//! first step is next.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,12 +26,14 @@ struct Job {
     step: usize,
     is_undo: bool,
     was_released: bool,
+    /// Whether it ranked above its queue when it became ready.
+    is_later: bool,
 }
 
 /// The part of a queue that has a rank.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Part {
-    ReturnedLane,
+    LaterSteps,
     Whole,
 }
 
@@ -57,13 +59,14 @@ impl Queue {
         if self.line.is_empty() && !job.is_undo {
             *self = Self { has_keys: self.has_keys, ..Self::default() };
         }
-        let rank = if job.is_undo { usize::MAX } else { job.step };
-        self.ranks.insert(rank);
-        self.add(job, self.ranks.first() < Some(&rank));
+        self.add(job);
     }
 
-    fn add(&mut self, job: Job, is_returned: bool) {
-        let lane = if is_returned { &mut self.returned } else { &mut self.fresh };
+    fn add(&mut self, job: Job) {
+        let rank = if job.is_undo { usize::MAX } else { job.step };
+        self.ranks.insert(rank);
+        let job = Job { is_later: self.ranks.first() < Some(&rank), ..job };
+        let lane = if job.is_later || job.was_released { &mut self.returned } else { &mut self.fresh };
         lane.push(job);
         if !self.line.contains(&self.key(&job)) {
             self.line.push(self.key(&job));
@@ -71,19 +74,20 @@ impl Queue {
     }
 
     fn ranked_parts(&self) -> Vec<(Part, usize)> {
-        let lane = self.ranks.last().filter(|_| self.ranks.len() > 1).map(|rank| (Part::ReturnedLane, *rank));
+        let lane = self.ranks.last().filter(|_| self.ranks.len() > 1).map(|rank| (Part::LaterSteps, *rank));
         lane.into_iter().chain(self.ranks.first().map(|rank| (Part::Whole, *rank))).collect()
     }
 
     /// The messages of which one is the next delivery of a part.
     fn candidates(&self, part: Part) -> Vec<Job> {
         let first = |lane: &[Job], key: usize| lane.iter().find(|job| self.key(job) == key).copied();
+        let (later, early): (Vec<Job>, Vec<Job>) = self.returned.iter().partition(|job| job.is_later);
         match (part, self.line.first()) {
             (_, None) => Vec::new(),
-            (Part::ReturnedLane, _) => self.line.iter().filter_map(|key| first(&self.returned, *key)).collect(),
+            (Part::LaterSteps, _) => self.line.iter().filter_map(|key| first(&later, *key)).collect(),
             (Part::Whole, Some(&key)) => {
                 let heads = first(&self.fresh, key).into_iter().chain(first(&self.returned, key));
-                heads.take(if self.ranks.len() > 1 { 1 } else { 2 }).collect()
+                heads.take(if first(&early, key).is_none() { 1 } else { 2 }).collect()
             }
         }
     }
@@ -157,9 +161,9 @@ impl History {
 
     fn settle(&mut self) {
         let (job, delivery) = self.running.swap_remove(self.dice.below(self.running.len()));
-        if self.dice.one_in(8) && !self.queue_of(job).has_keys {
+        if self.dice.one_in(8) {
             self.real.settles(&[delivery], &Verdict::Release(Release {}));
-            return self.queue_of(job).add(Job { was_released: true, ..job }, true);
+            return self.queue_of(job).add(Job { was_released: true, ..job });
         }
         let fails = !job.is_undo && !job.was_released && self.dice.one_in(5);
         self.real.settles(&[delivery], &if fails { Verdict::Reject(Failure::default()) } else { output("") });
@@ -240,8 +244,7 @@ fn each_delivery_is_one_that_the_model_expects() {
         history.real.is_whole();
         seen.extend(history.seen);
     }
-    for (part, has_keys) in [Part::ReturnedLane, Part::Whole].into_iter().flat_map(|part| [(part, false), (part, true)])
-    {
+    for (part, has_keys) in [Part::LaterSteps, Part::Whole].into_iter().flat_map(|part| [(part, false), (part, true)]) {
         for (is_out_of_turn, is_undo) in [(false, false), (false, true), (true, false)] {
             let kind = (is_out_of_turn, part, has_keys, is_undo);
             assert!(seen.contains(&kind), "expected a delivery of the kind {kind:?}");

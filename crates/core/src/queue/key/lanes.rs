@@ -7,7 +7,9 @@
 use crate::fault::{Fault, broken};
 use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::keys::{self, Builder, Key, Tag, rank};
+use crate::queue::key::later_steps;
 use crate::queue::key::record::{KeyState, record_key};
+use crate::queue::lane_search::{LaterSteps, seek};
 use crate::queue::lanes::{LaneChoice, LaneKind};
 use crate::queue::message::StateRecord;
 use crate::records::decode;
@@ -35,6 +37,9 @@ pub(crate) struct KeyLanes {
     /// Deliveries in that turn so far.
     #[prost(uint32, tag = "6")]
     pub served: u32,
+    /// The later steps in the returned lane.
+    #[prost(message, optional, tag = "7")]
+    pub later_steps: Option<LaterSteps>,
 }
 
 /// One lane of a key.
@@ -63,6 +68,9 @@ pub(crate) struct KeyEntryRecord {
     /// Since when it is ready, on cluster time.
     #[prost(uint64, tag = "3")]
     pub since_ms: u64,
+    /// Whether its lane counts it among its [`LaterSteps`].
+    #[prost(bool, tag = "4")]
+    pub is_later_step: bool,
 }
 
 pub(crate) fn entry_key(queue: QueueId, name: &str, priority: u8, kind: LaneKind, number: u64) -> Key {
@@ -89,7 +97,7 @@ impl KeyLanes {
 
     /// The lane that the next delivery comes from.
     pub(super) fn next_kind(&self, choice: LaneChoice) -> LaneKind {
-        choice.next(self.returned.count, self.fresh.count, self.contested)
+        choice.next(self.returned.count, self.later_steps, self.fresh.count, self.contested)
     }
 }
 
@@ -125,7 +133,13 @@ impl KeyState {
             count => KeyLane { count: count.saturating_add(1), last: lane.last.saturating_add(1), ..*lane },
         };
         (state.key_entry, state.fresh_in_key) = (lane.last, kind == LaneKind::Fresh);
-        let entry = KeyEntryRecord { place: place.into(), return_number, since_ms: txn.header.cluster_ms };
+        let (since_ms, is_later_step) = (txn.header.cluster_ms, state.is_later_step);
+        if is_later_step {
+            let lanes = self.lanes(priority)?;
+            lanes.later_steps = Some(LaterSteps::with(lanes.later_steps, state.key_entry));
+            later_steps::note(txn, self.queue, &self.name)?;
+        }
+        let entry = KeyEntryRecord { place: place.into(), return_number, since_ms, is_later_step };
         txn.put(entry_key(self.queue, &self.name, priority, kind, state.key_entry), &entry);
         txn.queue_mut(self.queue)?.record.change_turns(priority, |turns| turns.ready = turns.ready.saturating_add(1));
         Ok(())
@@ -141,9 +155,38 @@ impl KeyState {
                 KeyLane { count: count.saturating_sub(1), head, ..*lane }
             }
         };
-        txn.overlay.delete(entry_key(self.queue, &self.name, priority, kind, number));
+        let key = entry_key(self.queue, &self.name, priority, kind, number);
+        if let Some(later) = self.lanes(priority)?.later_steps
+            && txn.existing::<KeyEntryRecord>("an entry of a key", &key)?.is_later_step
+        {
+            self.lanes(priority)?.later_steps = later.without(number);
+        }
+        txn.overlay.delete(key);
         txn.queue_mut(self.queue)?.record.change_turns(priority, |turns| turns.ready = turns.ready.saturating_sub(1));
         Ok(())
+    }
+
+    /// [Seeks](seek) the first entry of a returned lane, or its first later step, and notes in `lanes` how far it has come.
+    pub(super) fn seek_returned(
+        &self,
+        txn: &Txn<'_>,
+        lanes: &mut KeyLanes,
+        only_later: bool,
+        passed: &mut usize,
+    ) -> Result<(u64, Option<KeyEntryRecord>), Fault> {
+        let (priority, lane) = (lanes.priority(), lanes.returned);
+        let key_of = |number| entry_key(self.queue, &self.name, priority, LaneKind::Returned, number);
+        let later = lanes.later_steps.filter(|_| only_later);
+        let from = later.map_or(lane.head, |later| later.cursor.max(lane.head));
+        let is_wanted = |entry: &KeyEntryRecord| entry.is_later_step || !only_later;
+        let (number, entry) = seek(txn, key_of, from..=lane.last, passed, is_wanted)?;
+        if let Some(later) = later {
+            lanes.later_steps = Some(LaterSteps { cursor: number, ..later });
+        }
+        if later.is_none_or(|later| later.count == lane.count) {
+            lanes.returned.head = number;
+        }
+        Ok((number, entry))
     }
 
     /// The first entry of a lane that is not empty, and its number.

@@ -9,10 +9,9 @@ use crate::queue::key::record::KeyState;
 use crate::state::Txn;
 
 /// Notes that a key has got such a step. If too many keys have, the one that was noted first waits for its turn.
-pub(crate) fn note(txn: &mut Txn<'_>, queue: QueueId, name: &str) -> Result<(), Fault> {
-    let found = txn.queue_mut(queue)?;
-    if found.is_keyed() && !found.record.later_step_keys.iter().any(|known| known == name) {
-        let names = &mut found.record.later_step_keys;
+pub(super) fn note(txn: &mut Txn<'_>, queue: QueueId, name: &str) -> Result<(), Fault> {
+    let names = &mut txn.queue_mut(queue)?.record.later_step_keys;
+    if !names.iter().any(|known| known == name) {
         if names.len() >= limits::LATER_STEP_KEYS {
             names.remove(0);
         }
@@ -21,20 +20,20 @@ pub(crate) fn note(txn: &mut Txn<'_>, queue: QueueId, name: &str) -> Result<(), 
     Ok(())
 }
 
-/// The next of these keys that can deliver a returned message of this priority. They take turns among themselves.
+/// The next of these keys that can deliver a later step of this priority. They take turns among themselves.
 pub(super) fn next(txn: &mut Txn<'_>, queue: QueueId, priority: u8) -> Result<Option<KeyState>, Fault> {
     for name in txn.existing_queue(queue)?.record.later_step_keys.clone() {
         let key = KeyState::load(txn, queue, &name)?;
         let room = key.room(txn.header.lease_ms);
-        let returned = || key.record.lanes.iter().filter(|lanes| lanes.returned.count > 0);
+        let with_steps = || key.record.lanes.iter().filter(|lanes| lanes.later_steps.is_some());
         let names = &mut txn.queue_mut(queue)?.record.later_step_keys;
         // A key that may be held for long is dropped, so that not every receive reads it.
-        if returned().next().is_none() || key.record.hold.is_some() || room == Err(KeyHoldReason::Paused) {
+        if with_steps().next().is_none() || key.record.hold.is_some() || room == Err(KeyHoldReason::Paused) {
             names.remove(0);
             continue;
         }
         names.rotate_left(1);
-        if room.is_ok() && returned().any(|lanes| lanes.priority() == priority && lanes.turn != 0) {
+        if room.is_ok() && with_steps().any(|lanes| lanes.priority() == priority && lanes.turn != 0) {
             return Ok(Some(key));
         }
     }

@@ -112,6 +112,8 @@ pub(super) fn leave(txn: &mut Txn<'_>, queue: QueueId, lanes: &mut KeyLanes) -> 
 pub(crate) enum Next {
     /// From this lane of the queue, which begins with a message without a key.
     Lane(Lane),
+    /// From the returned lane of the queue: the later step with this place and number.
+    Step(Place, u64),
     /// From a key.
     Key(Box<Turn>),
     /// Nothing can be delivered.
@@ -126,6 +128,8 @@ pub(crate) struct Turn {
     number: u64,
     /// Whether the delivery counts towards the key's weight. One out of line does not, or the key's new steps might never get a turn.
     uses_weight: bool,
+    /// Whether it was chosen as a later step. That does not count as a turn of the returned lane, or one of the lanes might never get one.
+    only_later: bool,
     /// Its lane in the key.
     pub kind: LaneKind,
     /// Its place.
@@ -145,11 +149,13 @@ pub(crate) fn next(txn: &mut Txn<'_>, queue: QueueId, choice: LaneChoice, passed
         else {
             return Ok(Next::Nothing);
         };
-        if choice == LaneChoice::OnlyReturned
-            && let Some(key) = later_steps::next(txn, queue, priority)?
-        {
-            let turn = Turn::of(txn, key, priority, choice)?;
-            return Ok(Next::Key(Box::new(Turn { uses_weight: is_planted(Bug::LaterStepCostsTurn), ..turn })));
+        if choice == LaneChoice::OnlyLaterSteps {
+            if older.later_steps.is_some() {
+                return Ok(Next::Lane((priority, LaneKind::Returned)));
+            }
+            if let Some(key) = later_steps::next(txn, queue, priority)? {
+                return Turn::find(txn, key, priority, choice, is_planted(Bug::LaterStepCostsTurn), passed);
+            }
         }
         if older.ready() > 0 && (turns.count == 0 || turns.older_is_next) {
             return Ok(Next::Lane((priority, older.next_kind(choice))));
@@ -157,7 +163,7 @@ pub(crate) fn next(txn: &mut Txn<'_>, queue: QueueId, choice: LaneChoice, passed
         if let Some(name) = first_in_line(txn, queue, priority, turns)? {
             let key = KeyState::load(txn, queue, &name)?;
             if key.room(txn.header.lease_ms).is_ok() {
-                return Turn::of(txn, key, priority, choice).map(Box::new).map(Next::Key);
+                return Turn::find(txn, key, priority, choice, true, passed);
             }
             key.review(txn)?;
         }
@@ -185,28 +191,51 @@ fn first_in_line(txn: &mut Txn<'_>, queue: QueueId, priority: u8, turns: TurnsRe
 }
 
 impl Turn {
-    fn of(txn: &mut Txn<'_>, mut key: KeyState, priority: u8, choice: LaneChoice) -> Result<Self, Fault> {
+    fn find(
+        txn: &mut Txn<'_>,
+        mut key: KeyState,
+        priority: u8,
+        choice: LaneChoice,
+        uses_weight: bool,
+        passed: &mut usize,
+    ) -> Result<Next, Fault> {
         let mut lanes = *key.lanes(priority)?;
         // A message that has come back may fail for a reason of its own, and would then keep its key held.
         let probe_failed = key.record.hold.is_some_and(|hold| hold.probe_failed);
+        let only_later = choice == LaneChoice::OnlyLaterSteps;
+        if only_later && (probe_failed || lanes.later_steps.is_none()) {
+            return Ok(Next::Nothing);
+        }
         let kind = lanes.next_kind(if probe_failed { LaneChoice::FreshFirst } else { choice });
-        let lane = *lanes.lane(kind);
-        let (number, entry) = key.first(txn, priority, kind, lane)?;
-        if number != lane.head {
+        let (number, entry) = if kind == LaneKind::Returned && txn.existing_queue(key.queue)?.record.has_ranks() {
+            key.seek_returned(txn, &mut lanes, only_later, passed)?
+        } else {
+            let (number, entry) = key.first(txn, priority, kind, *lanes.lane(kind))?;
+            lanes.lane(kind).head = number;
+            (number, Some(entry))
+        };
+        if lanes != *key.lanes(priority)? {
             // Even if the message is not delivered, no later scan walks over the deleted entries before it.
-            key.lanes(priority)?.lane(kind).head = number;
+            *key.lanes(priority)? = lanes;
             txn.put(record_key(key.queue, &key.name), &key.record);
         }
+        let Some(entry) = entry else { return Ok(Next::Later) };
         let place = message::place(&entry.place, &keys::queue(key.queue))?;
-        Ok(Self { key, number, uses_weight: true, kind, place, return_number: entry.return_number })
+        let return_number = entry.return_number;
+        Ok(Next::Key(Box::new(Self { key, number, uses_weight, only_later, kind, place, return_number })))
     }
 
     /// Takes the message out of its lanes, for a lease. Returns its key.
     pub(crate) fn take(self, txn: &mut Txn<'_>) -> Result<String, Fault> {
-        let Self { mut key, number, uses_weight, kind, place, return_number } = self;
+        let Self { mut key, number, uses_weight, only_later, kind, place, return_number } = self;
         let (queue, priority, weight, name) = (place.queue, place.priority, key.limits.weight, key.name.clone());
         let lanes = key.lanes(priority)?;
-        lanes.contested = lanes.contested.wrapping_add((lanes.fresh.count > 0 && lanes.returned.count > 0).into());
+        if lanes.later_steps.is_some() {
+            // A hold, a pause or other keys may have taken it off that list.
+            later_steps::note(txn, queue, &name)?;
+        }
+        let is_contested = !only_later && lanes.fresh.count > 0 && lanes.returned.count > 0;
+        lanes.contested = lanes.contested.wrapping_add(is_contested.into());
         lanes.served = lanes.served.saturating_add(uses_weight.into());
         let record = &mut txn.queue_mut(queue)?.record;
         let has_older = record.lane_without_keys(priority).ready() > 0;
