@@ -95,7 +95,8 @@ class ClientTest {
                 .filter(property -> property.has("description"))
                 .map(property -> property.get("name").asText())
                 .toList();
-        assertThat(names).hasSize(19).contains("ticketrail.addr", "ticketrail.tls.ca", "ticketrail.sagas.create-table");
+        assertThat(names).hasSize(20)
+                .contains("ticketrail.addr", "ticketrail.tls.ca", "ticketrail.sagas.create-table", "ticketrail.workers.max-overdue");
     }
 
     @Test
