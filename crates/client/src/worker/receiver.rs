@@ -74,10 +74,11 @@ impl Receiver {
 
     /// Waits for the next answer. `None`: the worker stops. An error: the server refuses for good.
     pub(super) async fn next(&mut self, phases: &mut watch::Receiver<Phase>) -> Result<Option<Vec<Delivery>>, Error> {
+        let phase = phases.clone();
         tokio::select! {
             biased;
             () = reached(phases, Phase::Draining) => Ok(None),
-            came = self.receive() => came.map(Some),
+            came = self.receive(&phase) => came,
         }
     }
 
@@ -101,7 +102,7 @@ impl Receiver {
         Vec::new()
     }
 
-    async fn receive(&mut self) -> Result<Vec<Delivery>, Error> {
+    async fn receive(&mut self, phase: &watch::Receiver<Phase>) -> Result<Option<Vec<Delivery>>, Error> {
         loop {
             // A repeat must be the same request.
             if !self.in_doubt {
@@ -113,6 +114,10 @@ impl Receiver {
                 self.health.until_stalled(false).await;
                 self.request.max_messages = u32::try_from(wanted).unwrap_or(1);
             }
+            // The stop may wake a resting job before this task, and that job then frees its place.
+            if *phase.borrow() > Phase::Working {
+                return Ok(None);
+            }
             // An answer that never comes must be missed while its leases still last. A repeat gets more time: the server may
             // just be slow.
             let third = self.lease.map_or(WAIT_DEFAULT, |lease| (lease / 3).clamp(WAIT_MIN, WAIT_DEFAULT));
@@ -121,7 +126,7 @@ impl Receiver {
             let ended = match self.attempt(third, third + patience).await {
                 Ok(deliveries) => {
                     self.health.set_disconnected(false);
-                    return Ok(deliveries);
+                    return Ok(Some(deliveries));
                 }
                 Err(ended) => ended,
             };
