@@ -14,6 +14,7 @@ mod lease;
 mod phase;
 mod prefetch;
 mod receiver;
+mod seat;
 mod slots;
 mod thread;
 
@@ -272,6 +273,7 @@ pub struct Worker {
     also: Vec<String>,
     later_steps_first: bool,
     concurrency: usize,
+    pub(crate) max_overdue: usize,
     connections: Option<Connections>,
     prefetch: Option<usize>,
     lease: Option<Duration>,
@@ -294,6 +296,7 @@ impl Worker {
             also: Vec::new(),
             later_steps_first: false,
             concurrency: 8,
+            max_overdue: 0,
             connections: None,
             prefetch: None,
             lease: None,
@@ -328,9 +331,18 @@ impl Worker {
         self
     }
 
+    /// How many handlers that still run after their [timeout](Worker::timeout) do not count towards the concurrency, 0 to 5,000.
+    /// Default 0. Their leases are unaffected. A handler that blocks still takes a thread of the runtime, unless it uses
+    /// `tokio::task::block_in_place`.
+    pub fn max_overdue(mut self, handlers: usize) -> Self {
+        self.max_overdue = handlers.min(5_000);
+        self
+    }
+
     /// Says that each handler needs one of these connections, which other workers may use too.
     pub(crate) fn needing(mut self, connections: Connections) -> Self {
         let handlers = self.concurrency.min(connections.count);
+        self.max_overdue = self.max_overdue.min(connections.count - handlers);
         self.connections = Some(connections);
         self.concurrency(handlers)
     }
@@ -501,6 +513,7 @@ impl Worker {
             also,
             later_steps_first,
             concurrency,
+            max_overdue,
             connections,
             prefetch,
             lease,
@@ -528,6 +541,7 @@ impl Worker {
                 ..Default::default()
             },
             concurrency,
+            max_overdue,
             connections,
             prefetch: prefetch.unwrap_or(usize::MAX).clamp(concurrency, 2 * concurrency),
             drain,

@@ -15,6 +15,8 @@ use crate::{Client, Error, Output, Task, TaskContext, TaskError, Worked, Worker,
 
 /// How long a call may take by default.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// The time for the inbox around a call, before its handler counts as overdue.
+const INBOX_TIME: Duration = Duration::from_secs(5);
 
 /// A worker that carries out steps of sagas, and undoes them.
 ///
@@ -267,6 +269,10 @@ impl<I: Inbox> Participant<I> {
         let mut receiving = worker(receiving.prefetch(0).later_steps_first());
         if connections.len() == handlers.len() {
             receiving = connections.into_values().fold(receiving, Worker::needing);
+        }
+        if receiving.max_overdue > 0 {
+            // Only the worker's thread can see that a blocking handler is overdue.
+            receiving.timeout.get_or_insert(shared.timeout.saturating_add(INBOX_TIME));
         }
         let inbox = Arc::clone(&shared.inbox);
         let handler = move |task: Task, context: TaskContext| {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ticketrail_proto::v1;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
 use super::Worked;
@@ -29,6 +29,7 @@ const HUNG_AFTER_MIN: Duration = Duration::from_secs(5);
 pub(super) struct Dispatch {
     pub(super) request: v1::ReceiveRequest,
     pub(super) concurrency: usize,
+    pub(super) max_overdue: usize,
     pub(super) connections: Option<Connections>,
     pub(super) prefetch: usize,
     pub(super) drain: Duration,
@@ -46,6 +47,7 @@ impl Dispatch {
         let Self {
             request,
             concurrency,
+            max_overdue,
             connections,
             prefetch,
             drain,
@@ -65,6 +67,7 @@ impl Dispatch {
             warnings,
             health: Arc::clone(&health),
             slots: Arc::clone(&slots),
+            overdue: Semaphore::new(max_overdue),
             settlements: Batcher::start(client.clone()),
             extensions: Batcher::start(client.clone()),
             phases: phase.subscribe(),

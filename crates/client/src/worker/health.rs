@@ -114,6 +114,15 @@ impl Health {
         Blocked(self, why)
     }
 
+    /// Awaits overdue work with a counted lease, which counts as hung after `limit`.
+    pub(super) async fn hung_after<T>(&self, limit: Duration, mut work: impl Future<Output = T> + Unpin) -> T {
+        if let Ok(result) = tokio::time::timeout(limit, &mut work).await {
+            return result;
+        }
+        let _hung = self.block(Blockage::Hung);
+        work.await
+    }
+
     /// Waits until the worker cannot begin a handler, or until it can.
     pub(super) async fn until_stalled(&self, is_stalled: bool) {
         self.until(|facts| (self.state(&Facts { hung: 0, ..*facts }) == WorkerState::Stalled) == is_stalled).await;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ticketrail_proto::v1;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use super::batcher::Batcher;
 use super::dispatch::hung_after;
@@ -15,6 +15,7 @@ use super::health::{Blockage, Health};
 use super::lease::{Lease, Lost};
 use super::phase::{Phase, reached};
 use super::prefetch::Place;
+use super::seat::Seat;
 use super::slots::{Slot, Slots};
 use super::thread::ended_early;
 use super::{OUTPUT, Output, Task, TaskContext, TaskError, failure};
@@ -69,6 +70,8 @@ enum Interruption {
     Lost,
 }
 
+type Attended = Result<Result<Output, TaskError>, Interruption>;
+
 /// What the jobs of a worker share.
 pub(super) struct Shared {
     pub(super) options: Options,
@@ -76,6 +79,8 @@ pub(super) struct Shared {
     pub(super) warnings: Report,
     pub(super) health: Arc<Health>,
     pub(super) slots: Arc<Slots>,
+    /// The room for overdue handlers beside the slots.
+    pub(super) overdue: Semaphore,
     pub(super) settlements: Batcher<v1::Settlement>,
     pub(super) extensions: Batcher<v1::Extension>,
     pub(super) phases: watch::Receiver<Phase>,
@@ -135,10 +140,13 @@ impl<'a> Job<'a> {
         let mut is_overdue = matches!(attended, Err(Interruption::Overdue(_)));
         let lingers = self.delivery.is_counted && may_run && (!handler.has_ended() || self.context.has_work());
         // The limit that counts such work also bounds it, so it need not keep other messages from this worker.
-        let mut held = (!(lingers && self.shared.options.outlasts_hangs)).then_some((slot, place));
+        let mut seat = Seat::Taken { _slot: slot, place };
+        if lingers && self.shared.options.outlasts_hangs {
+            seat = Seat::Left { _room: None };
+        }
         if lingers
             // Few jobs need this large future.
-            && let Err(lost) = Box::pin(self.linger(&mut handler)).await
+            && let Err(lost) = Box::pin(self.linger(&mut handler, &mut seat)).await
         {
             warn(&self.delivery, &lost);
             (attended, is_overdue) = (Err(Interruption::Lost), true);
@@ -153,28 +161,31 @@ impl<'a> Job<'a> {
         self.rest = shared.slots.after(&self.delivery, error, self.context.delay());
         // A commit may wait for room. The ack of a step brings the next step, which should come before new sagas.
         let receive_waits = self.delivery.saga.is_some() || matches!(attended, Ok(Ok(Output { commit: Some(_), .. })));
-        if let Some((_, place)) = &mut held
+        if let Seat::Taken { place, .. } = &mut seat
             && handler.has_ended()
             && self.rest.is_zero()
             && (place.may_prefetch() || !receive_waits)
         {
             place.settles();
         }
-        let _blocked = if matches!(attended, Err(Interruption::NotBegun)) {
-            Some(shared.health.block(Blockage::NotBegun))
-        } else {
-            (is_overdue && !handler.has_ended()).then(|| shared.health.block(Blockage::Overdue))
-        };
+        let _blocked = matches!(attended, Err(Interruption::NotBegun)).then(|| shared.health.block(Blockage::NotBegun));
+        if is_overdue && !handler.has_ended() {
+            return seat.while_overdue(shared, Box::pin(self.finish(attended, &mut handler))).await;
+        }
+        self.finish(attended, &mut handler).await
+    }
+
+    /// Settles the message, and waits for a handler that blocks, and for the rest of the slot.
+    async fn finish(&mut self, attended: Attended, handler: &mut Running) -> Ended {
         let ended = match attended {
             Ok(Ok(output)) => self.ack(output).await,
             Ok(Err(error)) | Err(Interruption::Overdue(error)) => self.fail(error).await,
             Err(Interruption::Cut | Interruption::NotBegun) => self.release().await,
             Err(Interruption::Lost) => Ended::Lost,
         };
-        // A handler that blocks keeps its slot until it returns.
         if !handler.has_ended() || !self.rest.is_zero() {
             tokio::select! {
-                _ = async { tokio::join!(handler.ended(), shared.slots.rest(self.rest)) } => {}
+                _ = async { tokio::join!(handler.ended(), self.shared.slots.rest(self.rest)) } => {}
                 () = reached(&mut self.phases, Phase::Draining) => {}
             }
         }
@@ -203,7 +214,7 @@ impl<'a> Job<'a> {
 
     /// Keeps the lease until the handler has ended. One that is asked to stop has its grace period, and of its result only
     /// success counts.
-    async fn attend(&mut self, handler: &mut Running) -> Result<Result<Output, TaskError>, Interruption> {
+    async fn attend(&mut self, handler: &mut Running) -> Attended {
         let Self { shared, delivery, lease, context, phases, .. } = self;
         let Options { stop_when_lost, timeout, grace, .. } = shared.options;
         // The limits of a queue count leases, so no handler may go on without one.
@@ -242,7 +253,7 @@ impl<'a> Job<'a> {
     }
 
     /// Keeps a counted lease until the work has really ended. To settle would let more work run than the limit allows.
-    async fn linger(&mut self, handler: &mut Running) -> Result<(), Lost> {
+    async fn linger(&mut self, handler: &mut Running, seat: &mut Seat<'a>) -> Result<(), Lost> {
         let Self { shared, delivery, lease, context, phases, .. } = self;
         let ends_with_drain = shared.options.outlasts_hangs;
         // A handler that blocks has had that time already.
@@ -268,16 +279,9 @@ impl<'a> Job<'a> {
         let (id, text) = (&delivery.message.id, "its work still runs, so it keeps its lease, which a limit counts");
         tracing::warn!(queue = delivery.message.queue, message_id = id, "a handler was told to stop, but {text}");
         shared.warnings.say(&format!("{id}: {text}"));
-        let _blocked = (!ends_with_drain).then(|| shared.health.block(Blockage::Overdue));
         shared.lingering.send_modify(|jobs| *jobs += usize::from(!ends_with_drain));
-        let kept =
-            match tokio::time::timeout(hung_after(shared.options.timeout.unwrap_or_default()), &mut keeping).await {
-                Ok(kept) => kept,
-                Err(_) => {
-                    let _hung = shared.health.block(Blockage::Hung);
-                    keeping.await
-                }
-            };
+        let limit = hung_after(shared.options.timeout.unwrap_or_default());
+        let kept = seat.while_overdue(shared, shared.health.hung_after(limit, keeping)).await;
         shared.lingering.send_modify(|jobs| *jobs -= usize::from(!ends_with_drain));
         kept
     }

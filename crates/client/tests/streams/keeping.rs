@@ -149,6 +149,28 @@ async fn a_counted_lease_is_kept_while_its_handler_blocks() {
 }
 
 #[tokio::test]
+async fn up_to_max_overdue_handlers_leave_their_slots() {
+    static IS_STALLED: AtomicBool = AtomicBool::new(false);
+    for is_counted in [false, true] {
+        let server = Server::start(LEASE).await;
+        server.lock().limited = is_counted;
+        server.lock().own_limits_only = is_counted;
+        server.fill(["x", "y", "z"].map(str::to_owned));
+        let (blockers, working) = Blockers::start(&server, 4, |worker| {
+            let worker = worker.concurrency(1).max_overdue(1).timeout(Duration::from_secs(1));
+            worker.on_state(|state| IS_STALLED.store(state == WorkerState::Stalled, Ordering::SeqCst))
+        });
+        until("a stall", || IS_STALLED.load(Ordering::SeqCst)).await;
+        assert_eq!(blockers.begun(), 2);
+        let timeouts = || server.verdicts().iter().filter(|verdict| *verdict == "retry TIMEOUT").count();
+        until("the end of the leases that no limit counts", || timeouts() == if is_counted { 0 } else { 2 }).await;
+        blockers.end();
+        until("all done", || acked(&server) == 3).await;
+        working.end().await;
+    }
+}
+
+#[tokio::test]
 async fn a_runtime_ends_only_after_the_message_of_a_blocking_handler_is_released() {
     static HAS_STOPPED: AtomicBool = AtomicBool::new(false);
     let server = Server::start(LEASE).await;
