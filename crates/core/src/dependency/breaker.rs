@@ -30,6 +30,9 @@ pub(crate) struct BreakerRecord {
     /// Who has changed it last, if that was a person.
     #[prost(message, optional, tag = "6")]
     pub by_hand: Option<ByHand>,
+    /// The last key that has signalled, until the dependency answers.
+    #[prost(string, optional, tag = "7")]
+    pub failing_key: Option<String>,
 }
 
 /// A breaker that is not closed.
@@ -114,6 +117,22 @@ pub(crate) struct Moment {
 }
 
 impl BreakerRecord {
+    /// Notes the key of an outcome, and returns whether a closed breaker counts that outcome. A key that is known to be
+    /// unavailable counts again only right after another key's signal: so an outage of two keys opens the breaker, but not one key's.
+    pub(crate) fn note_key(&mut self, key: Option<&str>, is_known: bool, said: Said<'_>) -> bool {
+        match (said, key) {
+            (Said::Unavailable(_), Some(key)) => {
+                if is_known && self.failing_key.as_deref().is_none_or(|last| last == key) {
+                    return false;
+                }
+                self.failing_key = Some(key.to_owned());
+            }
+            (Said::Works | Said::Answers, _) if !is_known => self.failing_key = None,
+            _ => {}
+        }
+        true
+    }
+
     /// Hears how a lease has ended. Returns whether its queues may have more to deliver now.
     pub(crate) fn hear(
         &mut self,

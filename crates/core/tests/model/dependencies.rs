@@ -34,6 +34,8 @@ pub(crate) struct Dependency {
     since: u64,
     /// When each outcome since the last change was, and whether it was a signal.
     outcomes: Vec<(u64, bool)>,
+    /// The keys of the signals that have counted since the last answer.
+    failing_keys: Vec<String>,
     open: Option<Open>,
     opened: u64,
     by_hand: Option<ByHand>,
@@ -276,12 +278,14 @@ impl Model {
 
     /// The dependencies of a queue hear how a lease has ended. `None`: it has expired.
     pub(super) fn lease_ended(&mut self, index: usize, sequence: u64, verdict: Option<&Verdict>) -> Heard {
-        let is_about_its_key = verdict.is_some_and(|verdict| self.tell_key(index, sequence, verdict));
+        let is_known = verdict.is_some_and(|verdict| self.tell_key(index, sequence, verdict));
         let (now, at) = (self.clock.cluster, self.index);
         let queue = &self.queues[index];
         let granted = queue.message(sequence).and_then(Message::lease).map_or(0, |lease| lease.granted_index);
         let signalled = queue.message(sequence).and_then(Message::lease).is_some_and(|lease| lease.signalled);
         let id = queue.id.unwrap_or_default();
+        let key = queue.message(sequence).and_then(|message| message.key.clone());
+        let key = key.filter(|name| self.holds_keys && !name.is_empty());
         let mut heard = Heard::default();
         for number in self.of_queue(index) {
             let dependency = &mut self.dependencies[number];
@@ -299,9 +303,17 @@ impl Model {
             let was_probe = dependency.open.as_ref().is_some_and(|open| granted > open.index);
             let counts = granted > dependency.changed;
             let settings = dependency.settings;
+            let follows_another = dependency.failing_keys.last().is_some_and(|last| Some(last) != key.as_ref());
+            let is_repeat =
+                (signal.is_some() && is_known && !follows_another) || (signalled && dependency.open.is_none());
+            if !is_repeat && signal.is_some() {
+                dependency.failing_keys.extend(key.clone());
+            } else if !is_repeat && !says_nothing && !is_known {
+                dependency.failing_keys.clear();
+            }
             match &mut dependency.open {
                 _ if !counts => {}
-                None if is_about_its_key || signalled => {}
+                None if is_repeat => {}
                 None => {
                     if !says_nothing {
                         dependency.outcomes.push((now, signal.is_some()));
@@ -478,6 +490,7 @@ impl Model {
             changed: 0,
             since: 0,
             outcomes: Vec::new(),
+            failing_keys: Vec::new(),
             open: None,
             opened: 0,
             by_hand: None,
