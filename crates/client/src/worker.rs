@@ -334,6 +334,9 @@ impl Worker {
     /// How many handlers that still run after their [timeout](Worker::timeout) do not count towards the concurrency, 0 to 5,000.
     /// Default 0. Their leases are unaffected. A handler that blocks still takes a thread of the runtime, unless it uses
     /// `tokio::task::block_in_place`.
+    ///
+    /// In a participant, this makes [`Worker::timeout`] default to three times the participant's. Handlers in a transaction get
+    /// such room only as far as the pool has connections beyond the concurrency.
     pub fn max_overdue(mut self, handlers: usize) -> Self {
         self.max_overdue = handlers.min(5_000);
         self

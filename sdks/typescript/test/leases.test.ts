@@ -130,6 +130,23 @@ test("up to maxOverdue handlers leave their slots", async (t) => {
   }
 });
 
+test("a handler that has lost its lease becomes overdue", async (t) => {
+  const messages = { lost: { leaseRemaining: { seconds: 1n } }, next: {} };
+  const { queue, gate, proceed, seen } = await node(t, messages, {
+    neverWaits: true,
+    refusals: { "extended lost": "LEASE_LOST" },
+  });
+  let begun = 0;
+  await during(
+    (signal) => queue.work(() => (begun++, gate), { signal, concurrency: 1, maxOverdue: 1, timeoutMs: 3_000 }),
+    async () => {
+      await seen("is lost");
+      await until("the next handler", () => begun === 2);
+      proceed();
+    },
+  );
+});
+
 test("a step keeps its slot until its ack is answered", async (t) => {
   let [hasAck, maySettle] = [false, false];
   const check = () => {

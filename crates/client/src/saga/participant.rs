@@ -15,8 +15,8 @@ use crate::{Client, Error, Output, Task, TaskContext, TaskError, Worked, Worker,
 
 /// How long a call may take by default.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The time for the inbox around a call, before its handler counts as overdue.
-const INBOX_TIME: Duration = Duration::from_secs(5);
+/// How many timeouts a job may take: one each for the inbox, for `ask` and for the call.
+const JOB_TIMEOUTS: u32 = 3;
 
 /// A worker that carries out steps of sagas, and undoes them.
 ///
@@ -272,7 +272,7 @@ impl<I: Inbox> Participant<I> {
         }
         if receiving.max_overdue > 0 {
             // Only the worker's thread can see that a blocking handler is overdue.
-            receiving.timeout.get_or_insert(shared.timeout.saturating_add(INBOX_TIME));
+            receiving.timeout.get_or_insert(shared.timeout.saturating_mul(JOB_TIMEOUTS));
         }
         let inbox = Arc::clone(&shared.inbox);
         let handler = move |task: Task, context: TaskContext| {

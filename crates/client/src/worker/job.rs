@@ -130,6 +130,7 @@ impl<'a> Job<'a> {
         let task =
             Task { message: message.clone(), receive_count: *receive_count, failures: *failures, saga: saga.clone() };
         let mut handler = (self.shared.start)(task, self.context.clone());
+        let began = crate::retry::now();
         let mut attended = self.attend(&mut handler).await;
         slot.free_connection();
         // A participant has a timeout of its own.
@@ -169,13 +170,17 @@ impl<'a> Job<'a> {
             place.settles();
         }
         let _blocked = matches!(attended, Err(Interruption::NotBegun)).then(|| shared.health.block(Blockage::NotBegun));
+        if let (Err(Interruption::Lost), Some(timeout), false) = (&attended, shared.options.timeout, is_overdue) {
+            let left = timeout.saturating_sub(crate::retry::now().saturating_duration_since(began));
+            is_overdue = tokio::time::timeout(left, self.rest(&mut handler)).await.is_err();
+        }
         if is_overdue && !handler.has_ended() {
             return seat.while_overdue(shared, Box::pin(self.finish(attended, &mut handler))).await;
         }
         self.finish(attended, &mut handler).await
     }
 
-    /// Settles the message, and waits for a handler that blocks, and for the rest of the slot.
+    /// Settles the message, and waits until its slot may be used again.
     async fn finish(&mut self, attended: Attended, handler: &mut Running) -> Ended {
         let ended = match attended {
             Ok(Ok(output)) => self.ack(output).await,
@@ -183,13 +188,18 @@ impl<'a> Job<'a> {
             Err(Interruption::Cut | Interruption::NotBegun) => self.release().await,
             Err(Interruption::Lost) => Ended::Lost,
         };
+        self.rest(handler).await;
+        ended
+    }
+
+    /// Waits for a handler that blocks, and while the slot rests.
+    async fn rest(&mut self, handler: &mut Running) {
         if !handler.has_ended() || !self.rest.is_zero() {
             tokio::select! {
                 _ = async { tokio::join!(handler.ended(), self.shared.slots.rest(self.rest)) } => {}
                 () = reached(&mut self.phases, Phase::Draining) => {}
             }
         }
-        ended
     }
 
     /// Keeps the lease until a slot is free. `None`: the worker stops, pauses or is stalled, or the saga has gone on.

@@ -171,6 +171,20 @@ async fn up_to_max_overdue_handlers_leave_their_slots() {
 }
 
 #[tokio::test]
+async fn a_handler_that_has_lost_its_lease_becomes_overdue() {
+    let server = Server::start(Duration::from_secs(2)).await;
+    server.lock().limited = true;
+    server.fill(["x".to_owned()]);
+    let (blockers, working) =
+        Blockers::start(&server, 3, |worker| worker.concurrency(1).max_overdue(1).timeout(Duration::from_secs(3)));
+    until("a handler", || blockers.begun() == 1).await;
+    server.end_lease(1);
+    until("a second handler", || blockers.begun() == 2).await;
+    blockers.end();
+    working.end().await;
+}
+
+#[tokio::test]
 async fn a_runtime_ends_only_after_the_message_of_a_blocking_handler_is_released() {
     static HAS_STOPPED: AtomicBool = AtomicBool::new(false);
     let server = Server::start(LEASE).await;

@@ -229,7 +229,8 @@ export class Keeper {
   }
 
   #onTimeout(held: Held, ms: number, failure: Failure): void {
-    if (held.isCounted) {
+    const keepsLease = held.isCounted && held.state === "open";
+    if (keepsLease) {
       this.#leases.markOverdue(held);
       // A stop counts no failure.
       if (this.#hasDrained) return;
@@ -240,7 +241,7 @@ export class Keeper {
     } else {
       this.#settle(held, failure);
     }
-    this.#overdue.add(held.serial, ms, held.isCounted);
+    this.#overdue.add(held.serial, ms, keepsLease);
     this.#wake();
   }
 
@@ -285,6 +286,7 @@ export class Keeper {
     const held = this.#held.get(serial);
     if (!held) return;
     held.hasReturned = true;
+    clearTimeout(held.limit);
     this.#running--;
     this.#overdue.delete(serial);
     const verdict = held.withdrawnAt <= now() ? RELEASE : (held.late ?? result);
@@ -338,7 +340,8 @@ export class Keeper {
     if (held.state !== "open") return;
     this.#warn(`the lease of ${held.name} is lost: another worker may have the message`);
     this.#post({ type: "interrupt", serials: [held.serial], why: "the lease is lost" });
-    clearTimeout(held.limit);
+    // The timeout runs on, since the handler may hang. Only the warning about a kept lease is void.
+    if (held.late) clearTimeout(held.limit);
     this.#settled(held);
   }
 
