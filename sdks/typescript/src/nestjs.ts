@@ -126,6 +126,7 @@ class Workers {
     }
     if (ms === 0) return this.#start();
     if (workers === false || discover(this.discovery).length === 0) return;
+    new Logger("Ticketrail").log("The workers start after the bootstrap hooks; if a hook needs them, set startupWaitMs to 0");
     waits.subscribe(this.#startEarly);
     this.#startupTimer = setTimeout(() => {
       this.#startEarly();

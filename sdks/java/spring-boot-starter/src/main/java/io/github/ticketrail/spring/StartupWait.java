@@ -16,6 +16,8 @@ final class StartupWait {
     /** Call it on the thread that starts the application. {@code giveUp} runs if the workers can wait no longer. */
     void begin(Duration limit, Runnable giveUp) {
         Hosting.BEFORE_AWAIT.set(giveUp);
+        LogFactory.getLog(StartupWait.class)
+                .info("The workers start after the runners; if a runner needs them, set ticketrail.workers.startup-wait to 0");
         Thread timer = new Thread(() -> {
             try {
                 if (!over.await(limit.toMillis(), TimeUnit.MILLISECONDS)) {
