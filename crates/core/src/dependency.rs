@@ -6,6 +6,7 @@ pub(crate) mod breaker;
 pub(crate) mod breaker_signals;
 pub(crate) mod delete;
 pub(crate) mod info;
+mod key_outage;
 pub(crate) mod open_and_close;
 pub(crate) mod put;
 pub(crate) mod record;

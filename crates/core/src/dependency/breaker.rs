@@ -1,6 +1,7 @@
 //! The breaker of a dependency: it stops delivery while the dependency is down, and lets a few messages find out when it is
 //! back. The rules are in docs/reference/dependency-rules.md.
 
+use crate::dependency::key_outage::KeyOutageRecord;
 use crate::dependency::settings::DependencySettings;
 use crate::failure::Failure;
 use crate::limits;
@@ -30,9 +31,9 @@ pub(crate) struct BreakerRecord {
     /// Who has changed it last, if that was a person.
     #[prost(message, optional, tag = "6")]
     pub by_hand: Option<ByHand>,
-    /// The last key that has signalled, until the dependency answers.
-    #[prost(string, optional, tag = "7")]
-    pub failing_key: Option<String>,
+    /// The signals that `outcomes` leaves out, because their keys were unavailable already.
+    #[prost(message, optional, tag = "7")]
+    pub key_outage: Option<KeyOutageRecord>,
 }
 
 /// A breaker that is not closed.
@@ -117,22 +118,6 @@ pub(crate) struct Moment {
 }
 
 impl BreakerRecord {
-    /// Notes the key of an outcome, and returns whether a closed breaker counts that outcome. A key that is known to be
-    /// unavailable counts again only right after another key's signal: so an outage of two keys opens the breaker, but not one key's.
-    pub(crate) fn note_key(&mut self, key: Option<&str>, is_known: bool, said: Said<'_>) -> bool {
-        match (said, key) {
-            (Said::Unavailable(_), Some(key)) => {
-                if is_known && self.failing_key.as_deref().is_none_or(|last| last == key) {
-                    return false;
-                }
-                self.failing_key = Some(key.to_owned());
-            }
-            (Said::Works | Said::Answers, _) if !is_known => self.failing_key = None,
-            _ => {}
-        }
-        true
-    }
-
     /// Hears how a lease has ended. Returns whether its queues may have more to deliver now.
     pub(crate) fn hear(
         &mut self,
@@ -146,6 +131,9 @@ impl BreakerRecord {
             return false;
         }
         let Some(open) = &mut self.open else {
+            if matches!(said, Said::Works | Said::Answers) {
+                self.key_outage = None;
+            }
             if said != Said::Nothing {
                 self.count(settings, matches!(said, Said::Unavailable(_)), at.now_ms);
             }
@@ -238,6 +226,7 @@ impl BreakerRecord {
         }
         self.changed_index = at.index;
         self.outcomes.clear();
+        self.key_outage = None;
         self.by_hand = None;
     }
 

@@ -1,10 +1,10 @@
 //! What the end of a lease tells the dependencies of its queue.
 
 use crate::dependency::breaker::{Moment, Said};
+use crate::dependency::key_outage::KeyOutageRecord;
 use crate::effect::{BreakerChange, Effect};
 use crate::failure::Failure;
 use crate::fault::Fault;
-use crate::queue::key;
 use crate::queue::lease::LeasedMessage;
 use crate::queue::settle::{Unavailable, Verdict};
 use crate::state::Txn;
@@ -14,14 +14,14 @@ use crate::state::Txn;
 pub(crate) enum LeaseEnd<'a> {
     /// The worker has settled it.
     Settled(&'a Verdict),
-    /// The same, while its key was unavailable, and still is.
+    /// The same, but the verdict only says again that its key is unavailable. One key must not open a breaker for all.
     KeyStillUnavailable(&'a Verdict),
     /// It has expired.
     Expired,
 }
 
 impl<'a> LeaseEnd<'a> {
-    /// The end by a verdict, with whether its key `is_known` to be unavailable.
+    /// The end by a verdict, which `is_known` if it only says again that its key is unavailable.
     pub(crate) fn settled(verdict: &'a Verdict, is_known: bool) -> Self {
         if is_known { Self::KeyStillUnavailable(verdict) } else { Self::Settled(verdict) }
     }
@@ -42,8 +42,6 @@ pub(crate) fn lease_ended(txn: &mut Txn<'_>, leased: &LeasedMessage, end: LeaseE
     let config = txn.existing_queue(leased.place.queue)?.config.clone();
     let at = Moment { now_ms: txn.header.cluster_ms, index: txn.at.index };
     let expired = Failure { code: "lease_expired".into(), text: String::new() };
-    let (key, is_known) =
-        (key::hold::key_of(&txn.header, &leased.lease), matches!(end, LeaseEnd::KeyStillUnavailable(_)));
     for name in config.dependencies() {
         if leased.lease.signalled && txn.dependency(&name)?.is_some_and(|it| it.breaker.open.is_none()) {
             continue;
@@ -69,7 +67,9 @@ pub(crate) fn lease_ended(txn: &mut Txn<'_>, leased: &LeasedMessage, end: LeaseE
         let dependency = txn.dependency_mut(&name)?;
         let (id, settings) = (dependency.id, dependency.settings);
         let was_open = dependency.breaker.open.is_some();
-        if !dependency.breaker.note_key(key, is_known, said) && !was_open {
+        if let (LeaseEnd::KeyStillUnavailable(_), Said::Unavailable(why), false) = (end, said, was_open) {
+            let outage = &mut dependency.breaker.key_outage;
+            *outage = Some(KeyOutageRecord::after(outage.take(), why, at.now_ms));
             continue;
         }
         let was_probe = dependency.breaker.is_probe(leased.lease.granted_index);

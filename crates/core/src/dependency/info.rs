@@ -94,11 +94,15 @@ fn info(txn: &Txn<'_>, name: DependencyRef, record: DependencyRecord) -> Depende
         queues: record.queues,
         queue_names: Vec::new(),
         leased: record.leased,
-        breaker: breaker(record.breaker, txn.header.cluster_ms),
+        breaker: breaker(record.breaker, &record.settings, txn.header.cluster_ms),
     }
 }
 
-fn breaker(record: BreakerRecord, now_ms: u64) -> BreakerInfo {
+fn breaker(mut record: BreakerRecord, settings: &DependencySettings, now_ms: u64) -> BreakerInfo {
+    if let Some(outage) = record.key_outage.take().filter(|outage| outage.shows(settings, now_ms)) {
+        let (state, since) = (BreakerState::HalfOpen, Some(Timestamp(outage.since_ms)));
+        return BreakerInfo { state, since, probe_at: None, cause: outage.cause, by_hand: None, opened: record.opened };
+    }
     let state = record.state(now_ms);
     let probe_at_ms = record.open.as_ref().and_then(|open| open.probe_at_ms);
     BreakerInfo {

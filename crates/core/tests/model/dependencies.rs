@@ -34,8 +34,8 @@ pub(crate) struct Dependency {
     since: u64,
     /// When each outcome since the last change was, and whether it was a signal.
     outcomes: Vec<(u64, bool)>,
-    /// The keys of the signals that have counted since the last answer.
-    failing_keys: Vec<String>,
+    /// The signals of unavailable keys since the last answer or change, with their times.
+    repeats: Vec<(u64, Failure)>,
     open: Option<Open>,
     opened: u64,
     by_hand: Option<ByHand>,
@@ -113,6 +113,7 @@ impl Dependency {
         self.open = open.map(|open| Open { index: first, ..open });
         self.changed = index;
         self.outcomes.clear();
+        self.repeats.clear();
         self.by_hand = by_hand;
     }
 
@@ -278,14 +279,12 @@ impl Model {
 
     /// The dependencies of a queue hear how a lease has ended. `None`: it has expired.
     pub(super) fn lease_ended(&mut self, index: usize, sequence: u64, verdict: Option<&Verdict>) -> Heard {
-        let is_known = verdict.is_some_and(|verdict| self.tell_key(index, sequence, verdict));
+        let is_about_its_key = verdict.is_some_and(|verdict| self.tell_key(index, sequence, verdict));
         let (now, at) = (self.clock.cluster, self.index);
         let queue = &self.queues[index];
         let granted = queue.message(sequence).and_then(Message::lease).map_or(0, |lease| lease.granted_index);
         let signalled = queue.message(sequence).and_then(Message::lease).is_some_and(|lease| lease.signalled);
         let id = queue.id.unwrap_or_default();
-        let key = queue.message(sequence).and_then(|message| message.key.clone());
-        let key = key.filter(|name| self.holds_keys && !name.is_empty());
         let mut heard = Heard::default();
         for number in self.of_queue(index) {
             let dependency = &mut self.dependencies[number];
@@ -303,20 +302,14 @@ impl Model {
             let was_probe = dependency.open.as_ref().is_some_and(|open| granted > open.index);
             let counts = granted > dependency.changed;
             let settings = dependency.settings;
-            let follows_another = dependency.failing_keys.last().is_some_and(|last| Some(last) != key.as_ref());
-            let is_repeat =
-                (signal.is_some() && is_known && !follows_another) || (signalled && dependency.open.is_none());
-            if !is_repeat && signal.is_some() {
-                dependency.failing_keys.extend(key.clone());
-            } else if !is_repeat && !says_nothing && !is_known {
-                dependency.failing_keys.clear();
-            }
             match &mut dependency.open {
+                None if signalled => {}
+                None if is_about_its_key => dependency.repeats.extend(signal.map(|cause| (now, cause))),
                 _ if !counts => {}
-                None if is_repeat => {}
                 None => {
                     if !says_nothing {
                         dependency.outcomes.push((now, signal.is_some()));
+                        dependency.repeats.retain(|_| signal.is_some());
                     }
                     if let Some(cause) = signal.filter(|_| dependency.trips(now)) {
                         dependency.opened += 1;
@@ -490,7 +483,7 @@ impl Model {
             changed: 0,
             since: 0,
             outcomes: Vec::new(),
-            failing_keys: Vec::new(),
+            repeats: Vec::new(),
             open: None,
             opened: 0,
             by_hand: None,
@@ -534,6 +527,18 @@ impl Model {
         let mut queues: Vec<&Queue> = self.queues.iter().filter(|queue| queue.names(&dependency.name)).collect();
         queues.sort_by_key(|queue| queue.id);
         let probe_at = dependency.open.as_ref().and_then(|open| open.probe_at);
+        let (repeats, needed) = (&dependency.repeats, dependency.settings.breaker_signals() as usize);
+        let outage = repeats.first().filter(|first| {
+            needed > 0 && repeats.len() >= needed && first.0 + dependency.settings.breaker_pause_ms() <= now
+        });
+        let outage = outage.map(|first| BreakerInfo {
+            state: BreakerState::HalfOpen,
+            since: Some(Timestamp(first.0)),
+            probe_at: None,
+            cause: repeats.last().map(|last| last.1.clone()),
+            by_hand: None,
+            opened: dependency.opened,
+        });
         DependencyInfo {
             name: dependency.name.clone(),
             settings: dependency.settings,
@@ -541,14 +546,14 @@ impl Model {
             queues: queues.len() as u64,
             queue_names: queues.iter().map(|queue| queue.name.name.clone()).collect(),
             leased: self.leased_of(&dependency.name),
-            breaker: BreakerInfo {
+            breaker: outage.unwrap_or_else(|| BreakerInfo {
                 state: dependency.state(now),
                 since: (dependency.changed > 0).then_some(Timestamp(dependency.since)),
                 probe_at: probe_at.filter(|at| *at > now).map(Timestamp),
                 cause: dependency.open.as_ref().and_then(|open| open.cause.clone()),
                 by_hand: dependency.by_hand.clone(),
                 opened: dependency.opened,
-            },
+            }),
         }
     }
 }

@@ -285,7 +285,7 @@ impl Queue {
 
 impl Model {
     /// "A key that is unavailable": what the verdict on a leased message does to its key.
-    /// Returns whether the key was unavailable, and still is.
+    /// Returns whether a closed breaker does not hear it.
     pub(super) fn tell_key(&mut self, index: usize, sequence: u64, verdict: &Verdict) -> bool {
         let (now, queue) = (self.clock.cluster, &mut self.queues[index]);
         let name = queue.message(sequence).and_then(|message| message.key.clone());
@@ -302,12 +302,12 @@ impl Model {
                 key.held_until.max(Some(now + it.delay_ms.max(if key.probe == Some(sequence) { 200 } else { 0 })))
             }
             Verdict::Release(_) | Verdict::Extend(_) => return false,
-            _ if !is_known || key.held_until > Some(now) => return is_known,
+            _ if !is_known || key.held_until > Some(now) => return false,
             Verdict::Ack(_) | Verdict::Retry(_) | Verdict::Reject(_) | Verdict::NoEffect(_) => None,
         };
         key.probing_until = key.held_until.map(|until| until + 300_000);
         queue.review(&name, &self.clock);
-        is_known && (is_timeout || matches!(verdict, Verdict::Unavailable(_)))
+        is_known && matches!(verdict, Verdict::Unavailable(_))
     }
 
     /// Whether a message is a dead letter that would get this key in the queue that it came from.

@@ -60,7 +60,7 @@ pub(crate) fn is_probe(txn: &mut Txn<'_>, leased: &LeasedMessage) -> Result<bool
     Ok(hold.is_some_and(|hold| hold.probe == Some(leased.place.sequence)))
 }
 
-/// Tells a key the verdict on one of its messages, before the lease ends. Returns whether the key was unavailable, and still is.
+/// Tells a key the verdict on one of its messages, before the lease ends. Returns whether it only says again that the key is unavailable.
 pub(crate) fn settled(txn: &mut Txn<'_>, leased: &LeasedMessage, verdict: &Verdict) -> Result<bool, Fault> {
     let Some(name) = key_of(&txn.header, &leased.lease) else { return Ok(false) };
     let delay_ms = match verdict {
@@ -74,7 +74,7 @@ pub(crate) fn settled(txn: &mut Txn<'_>, leased: &LeasedMessage, verdict: &Verdi
     key.record.hold = match (before, delay_ms) {
         (Some(hold), None) if hold.is_probing || is_planted(Bug::KeyHoldLifted) => None,
         // During a hold, this is the answer to a call that began before it.
-        (_, None) => return Ok(before.is_some()),
+        (_, None) => return Ok(false),
         (_, Some(delay_ms)) => {
             let hold = before.unwrap_or_default();
             let is_probe = hold.probe == Some(leased.place.sequence);
@@ -84,5 +84,5 @@ pub(crate) fn settled(txn: &mut Txn<'_>, leased: &LeasedMessage, verdict: &Verdi
         }
     };
     key.review(txn)?;
-    Ok(before.is_some() && delay_ms.is_some())
+    Ok(before.is_some() && matches!(verdict, Verdict::Unavailable(_)))
 }
