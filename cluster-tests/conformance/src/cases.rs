@@ -16,6 +16,7 @@ mod networks;
 mod owners;
 mod participants;
 mod reports;
+mod restores;
 mod results;
 mod schemas;
 mod sharing;
@@ -56,6 +57,7 @@ pub(crate) const ALL: &[Case] = &[
     case("key-rate", limits::key_rate),
     case("inbox-crashes", crashes::all),
     case("saga-id-again", owners::id_again),
+    case("checks-after-restore", restores::checks),
     case("inbox-failover", database::failover),
     case("inbox-bad-order", database::bad_order),
     case("handler-exits", health::handler_exits),

@@ -231,6 +231,8 @@ pub struct Delivery {
     pub progress: Bytes,
     first_enqueued_at: Option<SystemTime>,
     pub(crate) saga_times: SagaTimes,
+    /// Whether it only asks what the inbox knows of its step.
+    pub(crate) is_check: bool,
     /// The UUID of the outbox's row that has sent it to this queue.
     pub(crate) outbox_row: Option<String>,
     own_limits_only: bool,
@@ -259,6 +261,7 @@ impl Delivery {
             receive_count: delivery.receive_count,
             failures: delivery.failures,
             saga_times: delivery.saga.as_ref().map(SagaTimes::from_wire).unwrap_or_default(),
+            is_check: delivery.saga.as_ref().is_some_and(|saga| saga.check),
             saga: delivery.saga.map(SagaDelivery::from_wire),
             outbox_row,
             limited: delivery.limited,

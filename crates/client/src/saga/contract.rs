@@ -13,7 +13,7 @@ use ticketrail_proto::v1;
 use ticketrail_proto::v1::settlement::Verdict;
 
 use super::call::{Ask, Call, Handling};
-use super::inbox::{self, Begun, Inbox, InboxError, ToUndo};
+use super::inbox::{self, Begun, Inbox, InboxError, State, ToUndo};
 use super::owner;
 use crate::worker::OUTPUT;
 use crate::{Output, TaskError, retry};
@@ -68,6 +68,18 @@ pub(super) async fn step(
             Err(TaskError::retry("STEP_UNDONE", "expected to end before the undo, but the step is undone"))
         }
     }
+}
+
+/// Tells a restored saga whether a step is still done. The saga has the step's result already, so the ack carries nothing.
+pub(super) async fn check(inbox: &impl Inbox, mut call: Call) -> Result<Output, TaskError> {
+    let started_at = call.context.saga_times().started_at;
+    let read = move |record, now| inbox::check(inbox::or_pruned(record, started_at, now), now);
+    let (code, but) = match owner::change_own(inbox, &mut call, read).await? {
+        State::Done { .. } => return Ok(Output::default()),
+        State::Undoing { .. } | State::Undone => ("STEP_UNDONE", "it is undone, or is being undone"),
+        State::Begun { .. } | State::Failed => ("NO_RECORD", "the inbox has no record of that"),
+    };
+    Err(TaskError::permanent(code, format!("expected {} to be done, but {but}", call.step)))
 }
 
 /// Bars all further calls of a step, and finds out whether there is something to undo. If there is nothing, it breaks with the

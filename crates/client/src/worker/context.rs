@@ -44,6 +44,7 @@ struct State {
     #[cfg_attr(not(feature = "postgres"), expect(dead_code, reason = "only processed markers need it"))]
     outbox_row: Option<String>,
     saga_times: SagaTimes,
+    is_check: bool,
     /// The progress of earlier attempts.
     earlier_progress: Bytes,
     /// What this attempt has reported.
@@ -206,6 +207,10 @@ impl TaskContext {
         self.0.borrow().saga_times
     }
 
+    pub(crate) fn is_check(&self) -> bool {
+        self.0.borrow().is_check
+    }
+
     /// Whether this is the failure that [`TaskContext::no_effect`] has made.
     pub(super) fn vouches_for(&self, error: &TaskError) -> bool {
         self.0.borrow().no_effect.as_ref() == Some(error)
@@ -226,6 +231,7 @@ impl TaskContext {
             first_enqueued_at: delivery.first_enqueued_at(),
             outbox_row: delivery.outbox_row.clone(),
             saga_times: delivery.saga_times,
+            is_check: delivery.is_check,
             earlier_progress: delivery.progress.clone(),
             report: Report::default(),
         }))

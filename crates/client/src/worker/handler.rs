@@ -38,7 +38,12 @@ where
                 return None;
             }
             let _ = begins.send(retry::now());
+            let is_check = context.is_check();
             let handle = |task| caught(|task| handler(task, context), task);
+            // A hook that drops an error would turn a refusal into proof.
+            if is_check {
+                return Some(handle(task).await);
+            }
             // A hook may panic, too.
             Some(caught(|task| hooks.handle(task, handle), task).await)
         };

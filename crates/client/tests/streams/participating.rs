@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use ticketrail_client::saga::{Call, FileInbox, Inbox, MemoryInbox, Participant};
 use ticketrail_client::{Error, Output, TaskError, Worked};
@@ -140,6 +140,32 @@ async fn ended(server: &Server, sequence: u64) -> State {
     let over = |state: &State| matches!(state, State::Acked | State::Dead(_));
     until("the message has ended", || over(&server.message(sequence).state)).await;
     server.message(sequence).state
+}
+
+#[tokio::test]
+async fn a_check_reads_the_inbox_and_changes_no_later_answer() {
+    let (server, gateway) = (Server::start(LEASE).await, Gateway::default());
+    let working = Working::start(&server, &gateway, MemoryInbox::new(), false);
+    let check = |step| server.put_saga("pay", "no JSON", v1::SagaDelivery { check: true, ..step });
+    let no_record = State::Dead("NO_RECORD".to_owned());
+
+    assert_eq!(ended(&server, check(payment("o-1", false))).await, no_record);
+    assert_eq!(ended(&server, server.put_saga("pay", "42", payment("o-1", false))).await, State::Acked);
+    let checked = check(payment("o-1", false));
+    assert_eq!(ended(&server, checked).await, State::Acked);
+    assert_eq!(server.message(checked).output, "");
+    assert_eq!(ended(&server, server.put_saga("void", "42", payment("o-1", true))).await, State::Acked);
+    assert_eq!(ended(&server, check(payment("o-1", false))).await, State::Dead("STEP_UNDONE".to_owned()));
+
+    // The record of a saga from 1970 may have been pruned, so its undo stays in doubt.
+    let started_at = Some((UNIX_EPOCH + Duration::from_secs(1)).into());
+    let old = |undo| v1::SagaDelivery { started_at, ..payment("old", undo) };
+    assert_eq!(ended(&server, check(old(false))).await, no_record);
+    assert_eq!(ended(&server, server.put_saga("void", "42", old(true))).await, State::Acked);
+
+    assert_eq!(gateway.asked(), ["pay o-1", "void o-1", "void perhaps old"]);
+    assert!(server.lock().received.values().all(|(request, _)| request.answers_checks));
+    working.end().await;
 }
 
 /// Sends steps and undos in every order.

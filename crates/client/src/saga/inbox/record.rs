@@ -152,6 +152,13 @@ pub(in crate::saga) fn begin_undo(record: Option<Record>, receive_count: u32, no
     (Record { state: State::Undoing { since, result }, epoch, changed_at: now }, to_undo)
 }
 
+/// Reads the state for a check. An inbox must store some record, so a missing one becomes `Failed`, which means the same.
+pub(in crate::saga) fn check(record: Option<Record>, now: SystemTime) -> (Record, State) {
+    let record = record.unwrap_or(Record { state: State::Failed, epoch: 0, changed_at: now });
+    let state = record.state.clone();
+    (record, state)
+}
+
 /// Whether there is still something to undo. This changes nothing, but locks the record where records can be locked.
 #[cfg(feature = "postgres")]
 pub(in crate::saga) fn is_undoing(record: Option<Record>, now: SystemTime) -> (Record, bool) {
