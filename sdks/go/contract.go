@@ -94,15 +94,37 @@ func (c *contract) step(ctx context.Context, inbox Inbox, until deadline, handle
 	return decodeResult(ended.result)
 }
 
+// check tells a restored saga whether the step is still done.
+func (c *contract) check() error {
+	found, err := c.changeOwn(c.participant.inbox, func(r *record, now time.Time) {
+		if c.doubtIfPruned(r, now); r.state == stateNew {
+			// An inbox must store some record, and this one means the same as none.
+			r.fail(0, now)
+		}
+	})
+	switch step := c.job.saga.GetStep(); {
+	case err != nil || found.state == stateDone:
+		return err
+	case found.state == stateUndoing || found.state == stateUndone:
+		return Permanent("STEP_UNDONE", fmt.Errorf("expected %s to be done, but it is undone, or is being undone", step))
+	default:
+		return Permanent("NO_RECORD", fmt.Errorf("expected %s to be done, but the inbox has no record of that", step))
+	}
+}
+
+// doubtIfPruned takes a missing record for a call that did not end, if the saga is so old that its record may have been pruned.
+func (c *contract) doubtIfPruned(r *record, now time.Time) {
+	if started := c.job.saga.GetStartedAt(); r.state == stateNew && started != nil && now.Sub(started.AsTime()) > longestKept {
+		*r = record{state: stateBegun, repeated: true, changedAt: now}
+	}
+}
+
 // beginUndo bars all further calls of the step, and reports whether there is something to undo. If not, it returns the outcome
 // for the ack. An error may say that this cannot be known yet.
 func (c *contract) beginUndo(ctx context.Context) (needed bool, _ outcome, _ error) {
 	inbox, timeout, saga := c.participant.inbox, c.participant.settings.timeout, c.job.saga
 	undoing, err := c.changeOwn(inbox, func(r *record, now time.Time) {
-		if r.state == stateNew && saga.GetStartedAt() != nil && now.Sub(saga.StartedAt.AsTime()) > longestKept {
-			// Its record may have been pruned.
-			r.state = stateBegun
-		}
+		c.doubtIfPruned(r, now)
 		r.beginUndo(c.job.task.ReceiveCount, now.Add(saga.GetSkipped().AsDuration()))
 	})
 	if err != nil {

@@ -103,8 +103,13 @@ func (j *job) run() {
 	w.mu.Lock()
 	j.begun = mayBegin && w.running.Err() == nil && j.ctx.Err() == nil
 	w.mu.Unlock()
+	applied := w.client.hooks
+	if j.saga.GetCheck() {
+		// A hook that drops an error would turn a refusal into proof.
+		applied = &hooks{}
+	}
 	if j.begun {
-		done, err = w.client.hooks.aroundHandler(j.ctx, j.task, func(ctx context.Context) (outcome, error) { return w.handle(ctx, j) })
+		done, err = applied.aroundHandler(j.ctx, j.task, func(ctx context.Context) (outcome, error) { return w.handle(ctx, j) })
 	}
 }
 

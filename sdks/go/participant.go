@@ -150,7 +150,7 @@ func (p *Participant) Run(ctx context.Context) error {
 		return p.err
 	}
 	settings := p.settings
-	settings.laterStepsFirst = true
+	settings.isParticipant = true
 	if inbox, _ := p.inbox.(*PostgresInbox); inbox != nil {
 		defer inbox.startPruning(ctx, p.client, sagaRows, longestKept)()
 		if len(p.inTx) > 0 {
@@ -175,7 +175,11 @@ func (p *Participant) handle(ctx context.Context, j *job) (outcome, error) {
 		return outcome{}, Permanent("NO_HANDLER",
 			fmt.Errorf("expected a handler for %s on %s, but this worker has none", what, queue))
 	}
-	return handler(ctx, &contract{participant: p, job: j})
+	c := &contract{participant: p, job: j}
+	if j.saga.GetCheck() {
+		return outcome{}, c.check()
+	}
+	return handler(ctx, c)
 }
 
 func (p *Participant) add(from place, handler func(context.Context, *contract) (outcome, error)) {

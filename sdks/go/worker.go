@@ -43,7 +43,7 @@ type workerSettings struct {
 	name                  string
 	listener              func(WorkerState)
 	marks                 bool // the worker writes processed markers
-	laterStepsFirst       bool
+	isParticipant         bool
 	markerRetention       *time.Duration
 	isolation             sql.IsolationLevel
 	pool                  pool             // nil unless a handler runs in the inbox's transaction
@@ -286,7 +286,8 @@ func (w *worker) receive() (open *request, _ error) {
 func (w *worker) newReceive(messages int) *request {
 	in := &wire.ReceiveRequest{
 		RequestId: newRequestID(), Namespace: w.client.namespace, Queue: w.queues[0], MoreQueues: w.queues[1:],
-		MaxMessages: uint32(messages), Lease: optionalDuration(w.lease), Worker: w.name, LaterStepsFirst: w.laterStepsFirst,
+		MaxMessages: uint32(messages), Lease: optionalDuration(w.lease), Worker: w.name,
+		LaterStepsFirst: w.isParticipant, AnswersChecks: w.isParticipant,
 	}
 	return &request{
 		method: wire.MethodReceive, in: in, out: &wire.ReceiveResponse{}, id: in.RequestId,

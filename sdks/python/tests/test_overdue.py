@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from support import until
-from ticketrail_client import AsyncClient, Client, MemoryInbox, Task, _pb
+from ticketrail_client import AsyncClient, Client, MemoryInbox, Task, _django_connections, _pb
 from ticketrail_client._leases import Leases
 from ticketrail_client._routes import Routes
 from ticketrail_client._task import Job
@@ -87,6 +87,18 @@ def test_only_a_participant_asks_for_later_steps_first(node: Node) -> None:
         until(lambda: len(node.receives) == 2)
     asked = {(each.queue, *each.more_queues, each.later_steps_first) for each in node.receives}
     assert asked == {("charge", "refund", True), ("q", False)}
+
+
+def test_a_check_gives_back_its_django_connection(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
+    ended = threading.Event()
+    monkeypatch.setattr(_django_connections, "end_thread", lambda keep: ended.set())
+    node.ready.append(check := delivery())
+    check.message.queue, check.saga.check = "charge", True
+    participant = node.client.participant(MemoryInbox())
+    participant.step("charge")(lambda _: None)
+    with participant:
+        until(lambda: node.verdicts)
+        assert (node.verdicts, ended.is_set()) == (["reject"], True)
 
 
 def test_a_timeout_is_reported_at_once(node: Node) -> None:

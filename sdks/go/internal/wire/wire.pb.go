@@ -2566,6 +2566,7 @@ type RaftGroup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	LeaderId      uint64                 `protobuf:"varint,2,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
+	Sealed        bool                   `protobuf:"varint,3,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2612,6 +2613,13 @@ func (x *RaftGroup) GetLeaderId() uint64 {
 		return x.LeaderId
 	}
 	return 0
+}
+
+func (x *RaftGroup) GetSealed() bool {
+	if x != nil {
+		return x.Sealed
+	}
+	return false
 }
 
 type ArchiveReport struct {
@@ -6751,6 +6759,7 @@ type ReceiveRequest struct {
 	MoreQueues      []string               `protobuf:"bytes,9,rep,name=more_queues,json=moreQueues,proto3" json:"more_queues,omitempty"`
 	AutoAck         bool                   `protobuf:"varint,10,opt,name=auto_ack,json=autoAck,proto3" json:"auto_ack,omitempty"`
 	LaterStepsFirst bool                   `protobuf:"varint,11,opt,name=later_steps_first,json=laterStepsFirst,proto3" json:"later_steps_first,omitempty"`
+	AnswersChecks   bool                   `protobuf:"varint,12,opt,name=answers_checks,json=answersChecks,proto3" json:"answers_checks,omitempty"`
 	Fences          []*Fence               `protobuf:"bytes,15,rep,name=fences,proto3" json:"fences,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -6859,6 +6868,13 @@ func (x *ReceiveRequest) GetAutoAck() bool {
 func (x *ReceiveRequest) GetLaterStepsFirst() bool {
 	if x != nil {
 		return x.LaterStepsFirst
+	}
+	return false
+}
+
+func (x *ReceiveRequest) GetAnswersChecks() bool {
+	if x != nil {
+		return x.AnswersChecks
 	}
 	return false
 }
@@ -7406,6 +7422,7 @@ type SagaDelivery struct {
 	Skipped        *durationpb.Duration   `protobuf:"bytes,8,opt,name=skipped,proto3" json:"skipped,omitempty"`
 	RepeatsUntil   *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=repeats_until,json=repeatsUntil,proto3" json:"repeats_until,omitempty"`
 	InputChecksum  uint32                 `protobuf:"fixed32,10,opt,name=input_checksum,json=inputChecksum,proto3" json:"input_checksum,omitempty"`
+	Check          bool                   `protobuf:"varint,11,opt,name=check,proto3" json:"check,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -7508,6 +7525,13 @@ func (x *SagaDelivery) GetInputChecksum() uint32 {
 		return x.InputChecksum
 	}
 	return 0
+}
+
+func (x *SagaDelivery) GetCheck() bool {
+	if x != nil {
+		return x.Check
+	}
+	return false
 }
 
 type SettleRequest struct {
@@ -11488,10 +11512,11 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x0fClusterRecovery\x12&\n" +
 	"\x0ffrom_cluster_id\x18\x01 \x01(\tR\rfromClusterId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12=\n" +
-	"\frecovered_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\vrecoveredAt\"@\n" +
+	"\frecovered_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\vrecoveredAt\"X\n" +
 	"\tRaftGroup\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x1b\n" +
-	"\tleader_id\x18\x02 \x01(\x04R\bleaderId\"\x99\x01\n" +
+	"\tleader_id\x18\x02 \x01(\x04R\bleaderId\x12\x16\n" +
+	"\x06sealed\x18\x03 \x01(\bR\x06sealed\"\x99\x01\n" +
 	"\rArchiveReport\x12A\n" +
 	"\x0earchived_until\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\rarchivedUntil\x12\x18\n" +
 	"\aproblem\x18\x02 \x01(\tR\aproblem\x12+\n" +
@@ -11821,7 +11846,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fences\"\x8e\x01\n" +
 	"\x0fEnqueueResponse\x12;\n" +
 	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\x12>\n" +
-	"\aresults\x18\x02 \x03(\v2$.ticketrail.gosdk.wire.EnqueueResultR\aresults\"\xdb\x03\n" +
+	"\aresults\x18\x02 \x03(\v2$.ticketrail.gosdk.wire.EnqueueResultR\aresults\"\x82\x04\n" +
 	"\x0eReceiveRequest\x12?\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x12\x1c\n" +
@@ -11836,7 +11861,8 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"moreQueues\x12\x19\n" +
 	"\bauto_ack\x18\n" +
 	" \x01(\bR\aautoAck\x12*\n" +
-	"\x11later_steps_first\x18\v \x01(\bR\x0flaterStepsFirst\x124\n" +
+	"\x11later_steps_first\x18\v \x01(\bR\x0flaterStepsFirst\x12%\n" +
+	"\x0eanswers_checks\x18\f \x01(\bR\ranswersChecks\x124\n" +
 	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fences\"\xf9\x01\n" +
 	"\x0fReceiveResponse\x12?\n" +
 	"\n" +
@@ -11900,7 +11926,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\bevent_id\x18\x02 \x01(\tR\aeventId\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1a\n" +
 	"\bsequence\x18\x04 \x01(\x04R\bsequence\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\bR\breplayed\"\xb4\x04\n" +
+	"\breplayed\x18\x05 \x01(\bR\breplayed\"\xca\x04\n" +
 	"\fSagaDelivery\x122\n" +
 	"\x04saga\x18\x01 \x01(\v2\x1e.ticketrail.gosdk.wire.SagaKeyR\x04saga\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x12\n" +
@@ -11913,7 +11939,8 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\askipped\x18\b \x01(\v2\x19.google.protobuf.DurationR\askipped\x12?\n" +
 	"\rrepeats_until\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\frepeatsUntil\x12%\n" +
 	"\x0einput_checksum\x18\n" +
-	" \x01(\aR\rinputChecksum\x1a:\n" +
+	" \x01(\aR\rinputChecksum\x12\x14\n" +
+	"\x05check\x18\v \x01(\bR\x05check\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xd1\x01\n" +

@@ -55,10 +55,25 @@ async def step(store: Store, timeout: float, call: Call, handler: Callable[[], A
     return decode(record.result)
 
 
-def _begin_undo(call: Call, record: Record | None, now: datetime) -> Record:
+async def check(store: Store, call: Call) -> Result:
+    """Tells a restored saga whether a step is still done. The saga has the step's result already, so the ack carries nothing."""
+    # An inbox must store some record, and one that has failed means the same as none.
+    record = await _owner.change_own(store, call, lambda found, now: _or_pruned(call, found, now) or Record("failed", 0, now))
+    if record.state == "done":
+        return NOTHING
+    if record.state in ("undoing", "undone"):
+        raise PermanentError("STEP_UNDONE", f"expected {call.step} to be done, but it is undone, or is being undone")
+    raise PermanentError("NO_RECORD", f"expected {call.step} to be done, but the inbox has no record of that")
+
+
+def _or_pruned(call: Call, record: Record | None, now: datetime) -> Record | None:
     saga = call._job.delivery.saga
-    record = _inbox.or_pruned(_time.from_timestamp(saga.started_at) if saga.HasField("started_at") else None, record, now)
-    return _inbox.begin_undo(call.task.receive_count, record, now + timedelta(seconds=_time.from_wire(saga.skipped)))
+    return _inbox.or_pruned(_time.from_timestamp(saga.started_at) if saga.HasField("started_at") else None, record, now)
+
+
+def _begin_undo(call: Call, record: Record | None, now: datetime) -> Record:
+    skipped = timedelta(seconds=_time.from_wire(call._job.delivery.saga.skipped))
+    return _inbox.begin_undo(call.task.receive_count, _or_pruned(call, record, now), now + skipped)
 
 
 async def begin_undo(store: Store, timeout: float, call: Call, ask: Function | None) -> Result | None:

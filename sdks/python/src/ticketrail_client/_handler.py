@@ -24,10 +24,13 @@ from ._cancel import cancelling_task
 from ._changes import Commit, cut
 from ._core import log
 from ._errors import DependencyUnavailableError, NoEffectError, PermanentError, RetryError, TaskError
+from ._hooks import Hooks
 from ._sends import Sends
 from ._task import Job, Output, Task
 
 OUTPUT_BYTES = 64 << 10
+# A user's hook that drops an error would turn a refusal into proof.
+_HOOKS_OF_CHECKS = Hooks([_isolation.DjangoUpkeep()])
 _SDK_FAILURE_CODES = ("DECODE", "OUTPUT", "COMMIT", "ROLLED_BACK", "NO_SAGA", "NO_HANDLER")
 # The delay of a step that must not be retried without an operator. It outlasts the saga's deadline.
 _UNTIL_AN_OPERATOR = 365 * 24 * 3_600
@@ -268,8 +271,9 @@ async def judge(route: Route, job: Job) -> Verdict:
 
 
 async def _hooked(route: Route, job: Job) -> Result:
+    hooks = _HOOKS_OF_CHECKS if job.delivery.saga.check else job.hooks
     try:
-        return await job.hooks.handle(Task(job), functools.partial(route.work, job), functools.partial(_encode, job, "a hook"))
+        return await hooks.handle(Task(job), functools.partial(route.work, job), functools.partial(_encode, job, "a hook"))
     except Exception as error:
         # A hook may wrap a verdict, as a handler may.
         verdict = _verdict_in(error, job)

@@ -96,6 +96,6 @@ async def change_own(store: Store, call: Call, change: Change) -> Record:
         # One that has failed is as good as none, and older workers must find this saga's record there.
         earliest = min(owner.created, (started if repeats_since is None else repeats_since) - _SKEW_MS)
         record = await store(call.forward_key, partial(_unless_older, earliest, change))
-        if _time.millis(record.changed_at) >= earliest:
+        if record.state == "failed" or _time.millis(record.changed_at) >= earliest:
             return record
         is_taken = True

@@ -91,7 +91,9 @@ class BaseParticipant(BaseWorker):
 
         def route(job: Job) -> Route:
             place = (job.delivery.message.queue, job.delivery.saga.undo)
-            return self._routes.get(place, misplaced) if job.delivery.HasField("saga") else misplaced
+            if not job.delivery.HasField("saga") or (found := self._routes.get(place)) is None:
+                return misplaced
+            return replace(found, work=partial(self._check, found.is_async)) if job.delivery.saga.check else found
 
         plan = Plan(queues, route, is_participant=True, default_timeout=INBOX_TIMEOUT)
         if not isinstance(inbox := self._inbox, SqlInbox):
@@ -99,6 +101,9 @@ class BaseParticipant(BaseWorker):
         is_async = all(each.is_async for each in self._routes.values())
         pools = {each.is_async: inbox._pool_limit(each.is_async) for each in self._routes.values() if each.in_transaction}
         return replace(plan, pools=pools, prune=partial(inbox._prune_sagas, is_async), prunes_async=is_async)
+
+    async def _check(self, is_async: bool, job: Job) -> Result:
+        return await _contract.check(partial(self._inbox._change, is_async=is_async), Call(job))
 
     async def _plain(self, handler: Handler, ask: Function | None, job: Job) -> Result:
         call = Call(job)

@@ -471,6 +471,7 @@ class SagaDelivery(_Message):
     skipped: Duration
     repeats_until: Timestamp
     input_checksum: int
+    check: bool
     def __init__(
         self,
         *,
@@ -484,6 +485,7 @@ class SagaDelivery(_Message):
         skipped: Duration | None = ...,
         repeats_until: Timestamp | None = ...,
         input_checksum: int | None = ...,
+        check: bool | None = ...,
     ) -> None: ...
 
 class SagaKey(_Message):
@@ -690,6 +692,7 @@ class ReceiveRequest(_Message):
     more_queues: MutableSequence[str]
     auto_ack: bool
     later_steps_first: bool
+    answers_checks: bool
     fences: MutableSequence[Fence]
     def __init__(
         self,
@@ -705,6 +708,7 @@ class ReceiveRequest(_Message):
         more_queues: Iterable[str] | None = ...,
         auto_ack: bool | None = ...,
         later_steps_first: bool | None = ...,
+        answers_checks: bool | None = ...,
         fences: Iterable[Fence] | None = ...,
     ) -> None: ...
 
@@ -1751,7 +1755,8 @@ class GetClusterResponse(_Message):
 class RaftGroup(_Message):
     number: int
     leader_id: int
-    def __init__(self, *, number: int | None = ..., leader_id: int | None = ...) -> None: ...
+    sealed: bool
+    def __init__(self, *, number: int | None = ..., leader_id: int | None = ..., sealed: bool | None = ...) -> None: ...
 
 class ClusterRecovery(_Message):
     from_cluster_id: str

@@ -326,6 +326,7 @@ class Run:
                 lease=None if lease is None else _time.to_wire(lease),
                 worker=name,
                 later_steps_first=self._plan.is_participant,
+                answers_checks=self._plan.is_participant,
             )
             try:
                 reply, sent = await self._core.exchange(

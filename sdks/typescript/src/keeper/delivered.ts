@@ -28,6 +28,7 @@ export function deliveredOf(delivery: Delivery, serial: number): Delivered {
     firstEnqueuedAtMs: Math.floor(toMs(delivery.firstEnqueuedAt ?? message.enqueuedAt) ?? 0),
     progress: delivery.progress,
     outboxRow: takeRow(message),
+    isCheck: saga?.check,
     sagaTimes: saga && {
       startedAt: toMs(saga.startedAt),
       repeatsSince: toMs(saga.repeatsSince),

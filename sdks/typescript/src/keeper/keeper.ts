@@ -145,10 +145,11 @@ export class Keeper {
 
   /** Returns the number of deliveries. */
   #receive(ticket: Ticket, maxMessages: number, options: Options): Promise<number> {
-    const { queues, laterStepsFirst, leaseMs, name } = this.#start;
+    const { queues, isParticipant, leaseMs, name } = this.#start;
     const [queue, ...moreQueues] = queues;
     const { namespace } = this.#rpc.settings;
-    const request = { namespace, queue, moreQueues, laterStepsFirst, maxMessages, lease: toDuration(leaseMs), worker: name };
+    const ofSagas = { laterStepsFirst: isParticipant, answersChecks: isParticipant };
+    const request = { namespace, queue, moreQueues, maxMessages, lease: toDuration(leaseMs), worker: name, ...ofSagas };
     return this.#rpc.call(
       {
         method: QueueService.method.receive,

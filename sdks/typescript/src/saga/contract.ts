@@ -81,6 +81,17 @@ export class Contract {
     throw TaskError.retry("STEP_UNDONE", "expected to end before the undo, but the step is undone");
   }
 
+  /** Tells a restored saga whether the step is still done. The saga has its result already, so the ack carries nothing. */
+  async check(store: Store): Promise<Result> {
+    const { startedAt } = this.job.sagaTimes;
+    const state = await this.#changeOwn(store, (found, time) => record.check(record.orPruned(found, startedAt, time), time));
+    if (state === "done") return NOTHING;
+    const expected = `expected ${this.saga.step} to be done`;
+    throw state === "undoing" || state === "undone"
+      ? TaskError.permanent("STEP_UNDONE", `${expected}, but it is undone, or is being undone`)
+      : TaskError.permanent("NO_RECORD", `${expected}, but the inbox has no record of that`);
+  }
+
   /** Bars all further calls, and finds out whether there is something to undo. It throws if that cannot be known yet. */
   async beginUndo(store: Store, ask: ((call: Call) => boolean | Promise<boolean>) | undefined): Promise<Call | undefined> {
     const { startedAt, skipped = 0 } = this.job.sagaTimes;

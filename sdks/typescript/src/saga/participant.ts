@@ -124,7 +124,7 @@ export class Participant<Db = never> {
   #source(): Source {
     return {
       queues: [...this.#queues.keys()],
-      laterStepsFirst: true,
+      isParticipant: true,
       connections: [...this.#transactions].find((inbox) => inbox !== undefined)?.connections,
       needsConnection: ({ queue, saga }) => this.#inTransaction[saga?.undo ? "undo" : "step"].has(queue),
     };
@@ -137,7 +137,8 @@ export class Participant<Db = never> {
       throw TaskError.permanent("NO_SAGA", text);
     }
     const handle = this.#queues.get(queue)?.[saga.undo ? "undo" : "step"];
-    if (handle) return handle(job, new Contract(job, saga, this.#timeoutMs));
+    const contract = new Contract(job, saga, this.#timeoutMs);
+    if (handle) return job.isCheck ? contract.check(this.#inbox) : handle(job, contract);
     const what = saga.undo ? "an undo" : "a step";
     throw TaskError.permanent("NO_HANDLER", `expected a handler for ${what} on ${queue}, but this worker has none`);
   }

@@ -105,6 +105,10 @@ export function beginUndo(receiveCount: number): Transition<ToUndo> {
   };
 }
 
+/** Reads the state for a check. An inbox must store some record, so a missing one becomes `failed`, which means the same. */
+export const check: Transition<State["name"]> = (record, now) =>
+  record ? [record, record.state.name] : [{ state: { name: "failed" }, epoch: 0, changedAt: now }, "failed"];
+
 /** Whether there is still something to undo. It changes nothing, but locks the record. */
 export const isUndoing: Transition<boolean> = (record, now) => [
   record ?? { state: { name: "undone" }, epoch: 1, changedAt: now },

@@ -58,6 +58,7 @@ export class Job {
   readonly firstEnqueuedAtMs: number;
   readonly outboxRow: string | undefined;
   readonly sagaTimes: SagaTimes;
+  readonly isCheck: boolean;
   readonly host: Host;
   /** Once the handler was told to stop: the verdict that replaces its failure. */
   interruption: Verdict | undefined;
@@ -68,15 +69,14 @@ export class Job {
   #earlierProgress: Uint8Array;
   readonly #isCounted: boolean;
 
-  constructor(
-    { serial, task, hasDependency, isCounted, enqueuedAtMs, firstEnqueuedAtMs, progress, outboxRow, sagaTimes }: Delivered,
-    host: Host,
-  ) {
+  constructor(delivered: Delivered, host: Host) {
+    const { serial, task, hasDependency, isCounted, enqueuedAtMs, firstEnqueuedAtMs, progress, outboxRow, sagaTimes } = delivered;
     this.serial = serial;
     this.hasDependency = hasDependency;
     this.firstEnqueuedAtMs = firstEnqueuedAtMs;
     this.outboxRow = outboxRow;
     this.sagaTimes = sagaTimes ?? {};
+    this.isCheck = delivered.isCheck ?? false;
     this.host = host;
     this.#isCounted = isCounted;
     this.#earlierProgress = progress;
@@ -235,7 +235,8 @@ export class Job {
   async #run(work: Work): Promise<Verdict> {
     try {
       const { output, commit } = await aroundHandler(
-        this.host.hooks,
+        // A hook that drops an error would turn a refusal into proof.
+        this.isCheck ? [] : this.host.hooks,
         this.task,
         () => work(this),
         (returned, inner) => (inner ? this.#replaced(inner, returned) : this.#resultOf(returned)),

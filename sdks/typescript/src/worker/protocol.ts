@@ -13,8 +13,8 @@ export const FLUSH_MS = 5_000;
 export interface Start {
   port: MessagePort;
   queues: string[];
-  /** Whether the server is to prefer undos and later steps. */
-  laterStepsFirst: boolean;
+  /** A participant prefers undos and later steps, and answers checks. */
+  isParticipant: boolean;
   /** Whether handlers need connections of a pool. After each batch, the keeper then waits for a `room` message. */
   needsRoom: boolean;
   concurrency: number;
@@ -59,6 +59,8 @@ export interface Delivered {
   progress: Uint8Array;
   /** The UUID of the outbox row that has sent it. */
   outboxRow?: string | undefined;
+  /** It only asks what the inbox knows of its step. */
+  isCheck?: boolean | undefined;
   sagaTimes?: SagaTimes | undefined;
   task: Omit<Task, "signal" | "remainingMs" | "enqueuedAt">;
 }

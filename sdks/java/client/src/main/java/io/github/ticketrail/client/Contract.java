@@ -88,11 +88,26 @@ record Contract(Inbox inbox, Duration timeout, Map<String, AskHandler> asks) {
         }
     }
 
+    /** Tells a restored saga whether a step is still done. The saga has its result already, so the ack carries nothing. */
+    Verdict check(SagaDelivery saga) {
+        StepRecord.Change read = (before, now) -> before.orPruned(startOf(saga), now).check(now);
+        String expected = "expected " + saga.step() + " to be done, but ";
+        return switch (Owner.changeOwn(inbox::change, saga, read).record().state()) {
+            case DONE -> Verdict.DONE;
+            case UNDOING, UNDONE -> throw TaskException.permanent("STEP_UNDONE", expected + "it is undone, or is being undone");
+            case NEW, BEGUN, FAILED -> throw TaskException.permanent("NO_RECORD", expected + "the inbox has no record of that");
+        };
+    }
+
+    private static @Nullable Instant startOf(SagaDelivery saga) {
+        var work = saga.task.delivery.getSaga();
+        return work.hasStartedAt() ? Wire.instant(work.getStartedAt()) : null;
+    }
+
     /** Bars all further calls of a step, and undoes what there is to undo. */
     Verdict undo(SagaDelivery saga, Step<?> step) {
-        var work = saga.task.delivery.getSaga();
-        Instant startedAt = work.hasStartedAt() ? Wire.instant(work.getStartedAt()) : null;
-        long skipped = Wire.nanos(work.getSkipped());
+        Instant startedAt = startOf(saga);
+        long skipped = Wire.nanos(saga.task.delivery.getSaga().getSkipped());
         // That calls are refused must last even if the handler fails. So this is never in the handler's transaction.
         StepRecord.Changed begun = Owner.changeOwn(inbox::change, saga,
                 (before, now) -> before.orPruned(startedAt, now).beginUndo(saga.task.receiveCount(), now.plusNanos(skipped)));

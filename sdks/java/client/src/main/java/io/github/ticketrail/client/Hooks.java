@@ -78,7 +78,8 @@ record Hooks(List<Hook> all) {
 
     /** A failure comes out as a {@link TaskException}. */
     Verdict handle(Task task, Function<Task, Verdict> work) {
-        return all.isEmpty() ? work.apply(task) : handle(0, task, work);
+        // For a check, a hook that drops an error would turn a refusal into proof.
+        return all.isEmpty() || task.delivery.getSaga().getCheck() ? work.apply(task) : handle(0, task, work);
     }
 
     private Verdict handle(int index, Task task, Function<Task, Verdict> work) {

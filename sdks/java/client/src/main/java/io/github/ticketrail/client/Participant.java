@@ -147,6 +147,9 @@ public final class Participant extends WorkerBuilder<Participant> {
                 throw TaskException.permanent(
                         "NO_HANDLER", "expected a handler for " + what + " on " + task.queue() + ", but this worker has none");
             }
+            if (task.delivery.getSaga().getCheck()) {
+                return contract.check(saga);
+            }
             return saga.isUndo() ? contract.undo(saga, step) : contract.step(saga, step);
         };
     }

@@ -85,6 +85,11 @@ record StepRecord(
         };
     }
 
+    /** Changes nothing, for a check. An inbox must store some record, so a missing one becomes FAILED, which means the same. */
+    StepRecord check(Instant now) {
+        return state == State.NEW ? plain(State.FAILED, 0, now) : this;
+    }
+
     /** Only locks the record of an undo. */
     StepRecord touch(Instant now) {
         return state == State.NEW ? endUndo(now) : this;
