@@ -4,6 +4,7 @@ mod backlog;
 mod backups;
 mod bad_links;
 mod black_hole;
+mod buckets;
 mod clocks;
 mod cuts;
 mod damage;
@@ -108,6 +109,7 @@ pub static ALL: &[Drill] = &[
     events::DRILL,
     keys::DRILL,
     region::DRILL,
+    buckets::DRILL,
 ];
 
 /// The drills that need the programs of a release. They run only if they are named.
@@ -124,14 +126,14 @@ pub fn list() -> String {
     for drill in ALL {
         text.push_str(&format!("{:>3}  {:<18} {}\n", drill.number, drill.name, drill.broken));
     }
-    text.push_str(&format!("\nIn each but `region`: {ALWAYS}\n"));
+    text.push_str(&format!("\nIn each but `region` and `buckets`: {ALWAYS}\n"));
     text
 }
 
 impl Drill {
     /// The text that is printed when the drill starts.
     pub fn introduction(&self) -> String {
-        let always = if self.name == region::DRILL.name { "" } else { ALWAYS };
+        let always = if [region::DRILL.name, buckets::DRILL.name].contains(&self.name) { "" } else { ALWAYS };
         format!("drill {}, {}\n  broken: {}\n  must hold: {} {always}", self.number, self.name, self.broken, self.holds)
     }
 }

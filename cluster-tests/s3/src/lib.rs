@@ -92,6 +92,34 @@ impl S3 {
         format!("s3://{BUCKET}/{prefix}")
     }
 
+    /// Creates a bucket with versioning, and returns its URL. With `is_locked`, Object Lock keeps each version for a day.
+    ///
+    /// # Errors
+    /// If the server refuses, as it does a second bucket of the same kind.
+    pub fn versioned_bucket(&self, is_locked: bool) -> anyhow::Result<String> {
+        const VERSIONING: &str = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+        const LOCK: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
+                            <Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
+        let (name, setting, body) =
+            if is_locked { ("locked", "object-lock", LOCK) } else { ("versioned", "versioning", VERSIONING) };
+        let header = format!("x-amz-bucket-object-lock-enabled: {is_locked}");
+        let made = request(self.address, ADMIN, name, &["-X", "PUT", "-H", &header])?;
+        let set = request(self.address, ADMIN, &format!("{name}?{setting}="), &["-X", "PUT", "-d", body])?;
+        ensure!([made, set] == [200; 2], "expected to create the bucket {name}, but got {made} and {set}");
+        Ok(format!("s3://{name}"))
+    }
+
+    /// Replaces the content of the object at `url`. `None` deletes it.
+    ///
+    /// # Errors
+    /// If the server refuses.
+    pub fn replace(&self, url: &str, content: Option<&str>) -> anyhow::Result<()> {
+        let args = content.map_or_else(|| vec!["-X", "DELETE"], |content| vec!["-X", "PUT", "-d", content]);
+        let status = request(self.address, USER, url.trim_start_matches("s3://"), &args)?;
+        ensure!([200, 204].contains(&status), "expected to replace {url}, but got {status}");
+        Ok(())
+    }
+
     /// The variables with which a client finds the server, and is admitted.
     pub fn env(&self) -> Vec<(String, String)> {
         let endpoint = format!("http://{}", self.proxy.address);

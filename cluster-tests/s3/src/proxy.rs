@@ -28,6 +28,10 @@ pub enum Behaviour {
     Refuse(u16, &'static str),
     /// The same for uploads only, as by a store that is full.
     RefuseWrites(u16, &'static str),
+    /// An upload without a checksum is refused, as Amazon does under Object Lock.
+    DemandChecksums,
+    /// The first this many attempts to upload an object's second part get `SlowDown`, and so does every seventh request.
+    Throttle(usize),
 }
 
 #[derive(Debug)]
@@ -114,7 +118,14 @@ async fn answer(
             return client.write_all(refusal(status, code).as_bytes()).await;
         }
         Behaviour::Delay(delay) => pass_async(delay).await,
-        Behaviour::Pass | Behaviour::RefuseWrites(..) => {}
+        Behaviour::DemandChecksums if head.starts_with("PUT ") && !head.contains("\nx-amz-checksum-") => {
+            let refusal = refusal_with(400, "InvalidRequest", "Object Lock needs Content-MD5 or x-amz-checksum-*");
+            return client.write_all(refusal.as_bytes()).await;
+        }
+        Behaviour::Throttle(attempts) if is_throttled(&requests, &head, attempts) => {
+            return client.write_all(refusal(503, "SlowDown").as_bytes()).await;
+        }
+        Behaviour::Pass | Behaviour::RefuseWrites(..) | Behaviour::DemandChecksums | Behaviour::Throttle(_) => {}
     }
     let mut server = TcpStream::connect(server).await?;
     server.set_nodelay(true)?;
@@ -145,8 +156,18 @@ async fn read_request(client: &mut BufReader<TcpStream>) -> io::Result<(String, 
     Ok((head, body))
 }
 
+fn is_throttled(requests: &watch::Sender<Vec<String>>, head: &str, attempts: usize) -> bool {
+    let requests = requests.borrow();
+    let attempt = || requests.iter().filter(|line| head.starts_with(line.as_str())).count();
+    requests.len().is_multiple_of(7) || (head.contains("partNumber=2&") && attempt() <= attempts)
+}
+
 fn refusal(status: u16, code: &str) -> String {
-    let body = format!("<Error><Code>{code}</Code><Message>refused for a test</Message></Error>");
+    refusal_with(status, code, "refused for a test")
+}
+
+fn refusal_with(status: u16, code: &str, message: &str) -> String {
+    let body = format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>");
     let headers = format!("Content-Type: application/xml\r\nContent-Length: {}\r\nConnection: close", body.len());
     format!("HTTP/1.1 {status} Refused\r\n{headers}\r\n\r\n{body}")
 }

@@ -26,6 +26,7 @@ fn archives_and_backups_go_to_s3_and_come_back() -> anyhow::Result<()> {
     cluster.start_all()?;
     wrong_settings_are_named(&s3, &cluster).context("wrong settings")?;
     a_failing_store_costs_nothing(&s3, &cluster).context("a failing store")?;
+    a_locked_bucket_takes_an_archive_with_renewed_keys(&s3, &cluster).context("a locked bucket")?;
     a_large_backup_goes_in_parts(&s3, &cluster).context("a large backup")
 }
 
@@ -132,6 +133,30 @@ fn a_failing_store_costs_nothing(s3: &S3, cluster: &Cluster) -> anyhow::Result<(
     Ok(())
 }
 
+fn a_locked_bucket_takes_an_archive_with_renewed_keys(s3: &S3, cluster: &Cluster) -> anyhow::Result<()> {
+    let (keys, mut env): (Vec<_>, Vec<_>) = s3.env().into_iter().partition(|(name, _)| name.contains("ACCESS_KEY"));
+    let file = cluster.beside("credentials");
+    let write_keys = |suffix: &str| {
+        let lines: String = keys.iter().map(|(name, value)| format!("{name} = {value}{suffix}\n")).collect();
+        std::fs::write(&file, format!("[default]\n{lines}"))
+    };
+    write_keys("")?;
+    env.push(("AWS_SHARED_CREDENTIALS_FILE".to_owned(), file.display().to_string()));
+    let archive = Archive { url: format!("{}/orders", s3.versioned_bucket(true)?), env };
+    s3.set(Behaviour::DemandChecksums)?;
+    let archiver = archive.archiver(&cluster.addresses(), cluster.beside("locked.log"))?;
+    archive.until_current_with(|| load::one_message(&cluster.addresses(), "locked")).with_context(|| archiver.log())?;
+    for (suffix, expected) in [("-unknown", 1.0), ("", 0.0)] {
+        write_keys(suffix)?;
+        archiver.until_metric(STORE_PROBLEM, |problem| problem == expected)?;
+    }
+    let base = json(archive.command("base")?.args(["--address", &cluster.node(0)?.server.url()]))?;
+    archiver.stop()?;
+    let status = json(&mut archive.command("status")?)?;
+    ensure!(base["name"].is_string() && status["bases"][1]["name"] == base["name"], "expected {base} in {status}");
+    s3.set(Behaviour::Pass)
+}
+
 fn a_large_backup_goes_in_parts(s3: &S3, cluster: &Cluster) -> anyhow::Result<()> {
     const MESSAGES: u64 = 600;
     load::fill(&cluster.addresses(), "scans", MESSAGES, 16 << 10)?;
@@ -142,7 +167,10 @@ fn a_large_backup_goes_in_parts(s3: &S3, cluster: &Cluster) -> anyhow::Result<()
         anyhow::Ok(command)
     };
     let create = ["create", "--address", &cluster.node(0)?.server.url(), "--to"];
+    // More refusals than any other request outlasts.
+    s3.set(Behaviour::Throttle(5))?;
     json(&mut backup(&create)?)?;
+    s3.set(Behaviour::Pass)?;
     ensure!(s3.requests().iter().any(|line| line.contains("partNumber=2")), "expected a file of more than one part");
     let said = refused(&mut backup(&create)?)?;
     ensure!(said.contains(&store.url), "expected a backup not to be overwritten, but: {said}");

@@ -1,41 +1,43 @@
 //! The archiver: an ordinary client that copies the log and takes bases. It keeps nothing but what is in the store.
 //!
-//! - `copying`: the next chunk of a chain; `bases`: when a base is due, and taking it; `pruning`: what is no longer needed.
+//! - `copying`: the next chunk of a chain; `bases`: when a base is due, and taking it; `pruning`: what is no longer needed;
+//! - `checking`: whether all that can be restored; `stopping`: the last entries.
 
 mod bases;
+mod checking;
 mod copying;
 mod pruning;
+mod stopping;
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use ticketrail_client::Client;
+use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
 #[cfg(test)]
 pub(crate) use self::pruning::Pruned;
+use crate::inspection::Scope;
 use crate::source::{Nodes, Source};
-use crate::{Archive, Catalog, Error, Monitor, Store, text};
+use crate::{Archive, Base, Catalog, Error, Monitor, Store, text};
 
 /// An idle Raft group gets an empty chunk this often, so that its time moves on.
 pub const IDLE: Duration = Duration::from_secs(10);
 /// The kinds of problem that an archiver reports.
-pub const PROBLEMS: [&str; 3] = ["store", "cluster", "promoted"];
+pub const PROBLEMS: [&str; 5] = ["store", "cluster", "promoted", "damaged", "pruning"];
 
 /// The pause after a failure.
 const AGAIN: Duration = Duration::from_secs(1);
-/// The longest pause after a base has failed. Each attempt costs a node a checkpoint.
-const BASE_AGAIN: Duration = Duration::from_secs(300);
 /// How often it checks whether a base is due, or a Raft group is new.
 const LOOK: Duration = Duration::from_millis(100);
 /// How often it reports to the cluster, and looks for a promotion.
 const REPORT: Duration = Duration::from_secs(5);
-/// How often it prunes.
-const PRUNE: Duration = Duration::from_secs(600);
 
 /// How to archive.
 #[derive(Debug, Clone, Copy)]
@@ -60,6 +62,7 @@ struct Seen {
     time_ms: u64,
     version: String,
     entry_format: u32,
+    is_sealed: bool,
 }
 
 /// The archiver of one cluster. Its tasks share one thread.
@@ -70,45 +73,84 @@ pub(crate) struct Archiver<'a, S> {
     monitor: &'a Monitor,
     catalog: Mutex<Catalog>,
     seen: Mutex<Seen>,
+    may_compress: bool,
+    /// The Raft groups that have a chunk which the store has not confirmed.
+    uploading: Mutex<BTreeSet<u32>>,
+    is_stopping: watch::Sender<bool>,
 }
 
-/// Archives the cluster of `client` until the future is dropped, which is safe at any point.
+/// Archives the cluster of `client` until `stop`, and then what it has acknowledged by then. Dropping the future is safe at any point.
 ///
-/// Fails if it cannot begin, or if the cluster's history no longer matches the archive. It outlasts all other failures, and reports them
-/// to `monitor`.
+/// Fails if a setting is wrong, if the cluster's history no longer matches the archive, or if it stops with entries left behind. It
+/// outlasts all other failures, and reports them to `monitor`.
 pub fn run<'a>(
     store: &'a Store,
     client: &'a Client,
     options: Options,
     monitor: &'a Monitor,
-) -> LocalBoxFuture<'a, Result<Infallible, Error>> {
+    stop: LocalBoxFuture<'a, ()>,
+) -> LocalBoxFuture<'a, Result<(), Error>> {
     // Boxed, so that the archiver is compiled in this crate and with its optimisation.
-    Box::pin(async move { run_from(store, &Nodes::new(client.clone()), options, monitor).await })
+    Box::pin(async move { run_until(store, &Nodes::new(client.clone()), options, monitor, stop).await })
 }
 
-/// As [`run`], from any source.
+/// Takes a base of the cluster of `client` now, and reads it back. Returns it with its archive.
+pub fn take_base<'a>(
+    store: &'a Store,
+    client: &'a Client,
+    monitor: &'a Monitor,
+) -> LocalBoxFuture<'a, Result<(Archive, Base), Error>> {
+    Box::pin(async move {
+        store.probe().await?;
+        let source = Nodes::new(client.clone());
+        let archiver = Archiver::begin(store, &source, Options::new(IDLE, Duration::MAX), monitor).await?;
+        Ok((archiver.archive.clone(), archiver.take_base_now().await?))
+    })
+}
+
+/// As [`run`], from any source, and until the future is dropped.
 pub async fn run_from(
     store: &Store,
     source: &impl Source,
     options: Options,
     monitor: &Monitor,
 ) -> Result<Infallible, Error> {
-    const TASK: &str = "starting";
-    store.probe().await?;
-    let mut has_begun = false;
+    Box::pin(run_until(store, source, options, monitor, std::future::pending())).await
+}
+
+pub(crate) async fn run_until<T: Clone>(
+    store: &Store,
+    source: &impl Source,
+    options: Options,
+    monitor: &Monitor,
+    stop: impl Future<Output = T>,
+) -> Result<T, Error> {
+    let (stop, mut earlier) = (stop.shared(), BTreeSet::new());
     loop {
-        match Archiver::begin(store, source, options, monitor).await {
-            Ok(archiver) => {
-                has_begun = true;
-                monitor.log(&format!("archives cluster {} to {store}", archiver.archive.cluster_id()));
-                let Err(error) = archiver.run().await;
-                let Error::OtherCluster(id) = error else { return Err(error) };
-                monitor.log(&format!("warning: another cluster answers, {id}: it gets an archive of its own"));
-            }
-            // A wrong token or an old server is a mistake that the operator wants to see at once.
-            Err(error @ Error::Cluster(ticketrail_client::Error::Refused(_))) if !has_begun => return Err(error),
-            Err(error) => monitor.problem(TASK, kind(&error), &error),
+        let archiver = tokio::select! {
+            biased;
+            stopped = stop.clone() => return Ok(stopped),
+            started = Archiver::start(store, source, options, monitor, earlier.is_empty()) => started?,
+        };
+        monitor.log(&format!("archives cluster {} to {store}", archiver.archive.cluster_id()));
+        let finished = async {
+            let stopped = stop.clone().await;
+            archiver.finish().await.map(|()| stopped)
+        };
+        let Err(error) = tokio::select! {
+            biased;
+            finished = finished => return finished,
+            ended = Box::pin(archiver.run()) => ended,
+        };
+        let Error::OtherCluster(id) = error else { return Err(error) };
+        monitor.log(&format!("warning: another cluster answers, {id}: it gets an archive of its own"));
+        // An address can lead back to a node of an old cluster.
+        if !earlier.contains(&id)
+            && let Err(error) = archiver.archive.record_successor(&id).await
+        {
+            monitor.log(&format!("warning: {error}"));
         }
+        earlier.insert(archiver.archive.cluster_id().to_owned());
         sleep(AGAIN).await;
     }
 }
@@ -125,6 +167,34 @@ pub(crate) fn ticks(period: Duration) -> Interval {
 }
 
 impl<'a, S: Source> Archiver<'a, S> {
+    /// Begins as soon as the store and the cluster answer.
+    ///
+    /// Wrong credentials, a wrong bucket or an old server are mistakes that the operator wants to see at once.
+    async fn start(
+        store: &Store,
+        source: &'a S,
+        options: Options,
+        monitor: &'a Monitor,
+        is_first: bool,
+    ) -> Result<Self, Error> {
+        const TASK: &str = "starting";
+        while is_first && let Err(error) = store.probe().await {
+            if !store.is_outage(&error) {
+                return Err(error);
+            }
+            monitor.problem(TASK, "store", &error);
+            sleep(AGAIN).await;
+        }
+        loop {
+            match Self::begin(store, source, options, monitor).await {
+                Ok(archiver) => return Ok(archiver),
+                Err(error @ Error::Cluster(ticketrail_client::Error::Refused(_))) if is_first => return Err(error),
+                Err(error) => monitor.problem(TASK, kind(&error), &error),
+            }
+            sleep(AGAIN).await;
+        }
+    }
+
     /// Asks which cluster this is, and reads what its archive holds.
     pub(crate) async fn begin(
         store: &Store,
@@ -132,9 +202,20 @@ impl<'a, S: Source> Archiver<'a, S> {
         options: Options,
         monitor: &'a Monitor,
     ) -> Result<Self, Error> {
-        let archive = Archive::of(store, &source.read(1, u64::MAX).await?.cluster_id);
+        let page = source.read(1, u64::MAX).await?;
+        let archive = Archive::of(store, &page.cluster_id);
         let catalog = Mutex::new(archive.catalog().await?);
-        let archiver = Self { archive, source, options, monitor, catalog, seen: Mutex::default() };
+        let archiver = Self {
+            archive,
+            source,
+            options,
+            monitor,
+            catalog,
+            seen: Mutex::new(Seen { is_sealed: page.is_sealed, ..Seen::default() }),
+            may_compress: true,
+            uploading: Mutex::default(),
+            is_stopping: watch::Sender::new(false),
+        };
         archiver.open_chain(1).await?;
         monitor.reset();
         archiver.publish();
@@ -145,6 +226,9 @@ impl<'a, S: Source> Archiver<'a, S> {
         tokio::select! {
             ended = self.copy_all() => ended,
             never = self.keep_bases() => match never {},
+            never = self.keep_checking(Scope::Names) => match never {},
+            never = self.keep_checking(Scope::Chunks) => match never {},
+            never = self.keep_checking(Scope::Files) => match never {},
             never = self.keep_pruned() => match never {},
             never = self.keep_reporting() => match never {},
             never = self.look_for_promotion() => match never {},
@@ -153,9 +237,14 @@ impl<'a, S: Source> Archiver<'a, S> {
 
     /// Brings the monitor's figures up to date.
     fn publish(&self) {
+        const TASK: &str = "keeping the archive restorable";
         let catalog = self.catalog.lock();
         let (until_ms, base_ms) = (catalog.until_ms(), catalog.bases().last().map(|base| base.time_ms));
         self.monitor.update(|health| (health.until_ms, health.base_ms) = (until_ms, base_ms));
+        match catalog.open_damage().next() {
+            Some(damage) => self.monitor.problem(TASK, "damaged", &format_args!("{damage}; a new base is needed")),
+            None => self.monitor.fine(TASK),
+        }
     }
 
     fn note<T>(&self, task: &str, result: &Result<T, Error>) {
@@ -184,7 +273,11 @@ impl<'a, S: Source> Archiver<'a, S> {
         let (task, mut unsent) = (format!("copying the log of Raft group {group}"), None);
         let mut every = ticks(self.options.every);
         loop {
-            every.tick().await;
+            tokio::select! {
+                biased;
+                _ = every.tick() => {}
+                () = self.hurry() => {}
+            }
             let result = self.copy(group, &mut unsent).await;
             if let Err(error @ (Error::Diverged(_) | Error::OtherCluster(_))) = result {
                 return error;
@@ -198,31 +291,13 @@ impl<'a, S: Source> Archiver<'a, S> {
         }
     }
 
-    async fn keep_bases(&self) -> Infallible {
-        let mut pause = LOOK;
-        loop {
-            sleep(pause).await;
-            let result = self.take_base_if_due().await;
-            self.note("taking a base", &result);
-            pause = if result.is_ok() { LOOK } else { (2 * pause).clamp(AGAIN, BASE_AGAIN) };
-        }
-    }
-
-    async fn keep_pruned(&self) -> Infallible {
-        let mut pruned = pruning::Pruned::default();
-        loop {
-            let result = self.prune(&mut pruned).await;
-            self.note("pruning", &result);
-            sleep(if result.is_ok() { PRUNE } else { REPORT }).await;
-        }
-    }
-
     async fn keep_reporting(&self) -> Infallible {
         let mut every = ticks(REPORT);
         loop {
             every.tick().await;
             let health = self.monitor.health();
-            self.source.report(health.until_ms, health.problems().next()).await;
+            let worst = health.problems().min_by_key(|kind| (*kind != "promoted", *kind == "pruning"));
+            self.source.report(health.until_ms, worst).await;
         }
     }
 
@@ -233,7 +308,7 @@ impl<'a, S: Source> Archiver<'a, S> {
         loop {
             every.tick().await;
             match self.archive.promotion().await {
-                Ok(Some(promotion)) => {
+                Ok(Some(promotion)) if !self.seen.lock().is_sealed => {
                     let at = text::time(promotion.at_ms);
                     let text = format!(
                         "a standby was promoted at {at}, but this cluster still runs: stop its workers and producers"

@@ -86,7 +86,7 @@ pub(crate) async fn upload(
     mut progress: impl FnMut(u64, u64),
 ) -> Result<Manifest, Error> {
     let Incoming { mut manifest, mut pieces, groups: _ } = backup;
-    let all = manifest.bytes();
+    let (store, all) = (store.patient(), manifest.bytes());
     let mut next = pieces.try_next().await?;
     for (number, file) in manifest.files.iter_mut().enumerate() {
         let (mut upload, mut hasher) =

@@ -7,6 +7,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use crate::base::{self, Base};
 use crate::chain::Tip;
 use crate::chunk::Header;
+use crate::inspection::Damage;
 use crate::{Archive, Error, simulation, text};
 
 /// Bases that are read at one time.
@@ -19,6 +20,8 @@ pub struct Catalog {
     pub(crate) tips: BTreeMap<u32, Tip>,
     /// By Raft group and number.
     gaps: BTreeMap<(u32, u64), Header>,
+    /// What inspections have found.
+    damage: Vec<Damage>,
 }
 
 /// The folders below `base`.
@@ -107,27 +110,6 @@ impl Archive {
         }
         Ok(catalog)
     }
-
-    /// Reads the catalog, and also lists the chunks after the newest base. A chain with a hole is taken to end there.
-    pub async fn checked_catalog(&self) -> Result<Catalog, Error> {
-        let mut catalog = self.catalog().await?;
-        let Some(base) = catalog.bases.complete.last() else { return Ok(catalog) };
-        for (group, tip) in &mut catalog.tips {
-            let (chain, after) = (self.chain(*group), base.link(*group).map(|link| link.number));
-            let found: BTreeSet<u64> = chain.numbers(after).try_collect().await?;
-            let Some(hole) = (after.map_or(0, |after| after + 1)..tip.number).find(|number| !found.contains(number))
-            else {
-                continue;
-            };
-            let before = match hole.checked_sub(1) {
-                Some(before) if found.contains(&before) || Some(before) == after => chain.tip_at(before).await.ok(),
-                Some(_) | None => None,
-            };
-            tip.header = before.map_or_else(|| chain.first_header(), |before| before.header);
-            tip.damage = Some(chain.missing(hole).to_string());
-        }
-        Ok(catalog)
-    }
 }
 
 impl Catalog {
@@ -136,6 +118,28 @@ impl Catalog {
             self.gaps.insert((group, tip.header.number), tip.header.clone());
         }
         self.tips.insert(group, tip);
+    }
+
+    pub(crate) fn add_damage(&mut self, damage: Damage) {
+        let bases = &self.bases.complete;
+        self.damage.retain(|known| known.text != damage.text && bases.iter().any(|base| known.stops(base).is_some()));
+        self.damage.push(damage);
+    }
+
+    /// Whether one of the base's own objects is known to be missing or damaged.
+    pub(crate) fn is_spoiled(&self, base: &Base) -> bool {
+        self.damage.iter().any(|damage| damage.spoils(base))
+    }
+
+    /// The bases that are not spoiled, the oldest first.
+    pub(crate) fn good_bases(&self) -> impl DoubleEndedIterator<Item = &Base> {
+        self.bases().iter().filter(|base| !self.is_spoiled(base))
+    }
+
+    /// The damage that only a new base gets past.
+    pub(crate) fn open_damage(&self) -> impl Iterator<Item = &String> {
+        let is_open = |damage: &&Damage| self.bases().last().is_none_or(|base| damage.stops(base).is_some());
+        self.damage.iter().filter(is_open).map(|damage| &damage.text)
     }
 
     /// The complete bases, the oldest first.
@@ -156,14 +160,20 @@ impl Catalog {
 
     /// The damage that was found.
     pub fn problems(&self) -> Vec<String> {
-        self.bases.problems.iter().chain(self.tips.values().filter_map(|tip| tip.damage.as_ref())).cloned().collect()
+        let tips = self.tips.values().filter_map(|tip| tip.damage.as_ref());
+        let all: BTreeSet<&String> = self.bases.problems.iter().chain(tips).chain(self.open_damage()).collect();
+        all.into_iter().cloned().collect()
     }
 
     /// How far the chains lead from `base`, and whether that is to their ends.
     pub(crate) fn reach(&self, base: &Base) -> (u64, bool) {
+        if self.is_spoiled(base) {
+            return (0, false);
+        }
         let groups: BTreeSet<u32> =
             self.tips.keys().copied().chain(base.groups.iter().map(|group| group.number)).collect();
         let each = groups.into_iter().map(|group| self.reach_in(group, base.link(group).map(|link| link.number)));
+        let each = each.chain(self.damage.iter().filter_map(|damage| Some((damage.stops(base)?, false))));
         let (until_ms, is_unbroken) =
             each.reduce(|one, other| (one.0.min(other.0), one.1 && other.1)).unwrap_or_default();
         (until_ms.max(base.until_ms), is_unbroken)
@@ -182,9 +192,9 @@ impl Catalog {
         reach
     }
 
-    /// All that was acknowledged before this time can be restored. `None`: there is no complete base.
+    /// All that was acknowledged before this time can be restored. `None`: no base is complete and whole.
     pub fn until_ms(&self) -> Option<u64> {
-        self.bases().iter().map(|base| self.reach(base).0).max()
+        self.good_bases().map(|base| self.reach(base).0).max()
     }
 
     fn window(&self, base: &Base) -> Option<Window> {

@@ -72,9 +72,14 @@ impl Chain {
         self.store.create(&name(number), bytes).await
     }
 
+    /// The object of a chunk.
+    pub(crate) async fn get(&self, number: u64) -> Result<Option<Bytes>, Error> {
+        self.store.get(&name(number)).await
+    }
+
     /// A chunk with its hash.
     pub(crate) async fn read(&self, number: u64) -> Result<Option<(Chunk, String)>, Error> {
-        self.store.get(&name(number)).await?.map(|bytes| self.unseal(number, bytes)).transpose()
+        self.get(number).await?.map(|bytes| self.unseal(number, bytes)).transpose()
     }
 
     pub(crate) fn unseal(&self, number: u64, bytes: Bytes) -> Result<(Chunk, String), Error> {

@@ -3,11 +3,15 @@
 //! ```text
 //! "TRCHUNK\n"   8 bytes
 //! the format    4 bytes, big-endian
-//! a `Chunk`     protobuf
+//! a `Chunk`     protobuf; in format 2, compressed with DEFLATE
 //! SHA-256       32 bytes, of all that comes before it
 //! ```
 
+use std::io::Read as _;
+
 use bytes::Bytes;
+use flate2::Compression;
+use flate2::bufread::{DeflateDecoder, DeflateEncoder};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -15,8 +19,11 @@ use sha2::{Digest as _, Sha256};
 use crate::{Error, text};
 
 const MAGIC: &[u8; 8] = b"TRCHUNK\n";
-/// The newest format that this program knows.
-const FORMAT: u32 = 1;
+/// The formats that this program knows.
+const PLAIN: u32 = 1;
+const COMPRESSED: u32 = 2;
+/// No archiver writes a chunk that is this large before compression.
+const INFLATED_BYTES: u64 = 256 << 20;
 const HEAD_BYTES: usize = MAGIC.len() + 4;
 const HASH_BYTES: usize = 32;
 
@@ -130,14 +137,16 @@ pub(crate) struct Chunk {
 impl Chunk {
     /// Its object, and the hash at the end of that.
     pub(crate) fn seal(&self) -> (Bytes, String) {
-        let mut bytes = Vec::with_capacity(HEAD_BYTES + self.encoded_len() + HASH_BYTES);
-        bytes.extend_from_slice(MAGIC);
-        bytes.extend_from_slice(&FORMAT.to_be_bytes());
-        // A vector grows as needed.
-        let _ = self.encode(&mut bytes);
-        let hash = Sha256::digest(&bytes);
-        bytes.extend_from_slice(&hash);
-        (bytes.into(), text::hex(&hash))
+        seal(PLAIN, &self.encode_to_vec())
+    }
+
+    /// The same, but compressed if that makes it smaller.
+    pub(crate) fn seal_compressed(&self) -> (Bytes, String) {
+        let (plain, mut compressed) = (self.encode_to_vec(), Vec::new());
+        match DeflateEncoder::new(plain.as_slice(), Compression::fast()).read_to_end(&mut compressed) {
+            Ok(bytes) if bytes < plain.len() => seal(COMPRESSED, &compressed),
+            Ok(_) | Err(_) => seal(PLAIN, &plain),
+        }
     }
 
     /// Reads an object that people know as `shown`, and returns its hash too.
@@ -151,11 +160,29 @@ impl Chunk {
         }
         let body = bytes.split_off(HEAD_BYTES);
         let format = bytes.last_chunk().map_or(0, |format| u32::from_be_bytes(*format));
-        if format > FORMAT {
-            return Err(Error::too_new(shown, FORMAT, format));
-        }
+        let body = match format {
+            ..=PLAIN => body,
+            COMPRESSED => inflate(&body).map_err(|error| Error::damaged(shown, error))?,
+            _ => return Err(Error::too_new(shown, COMPRESSED, format)),
+        };
         Ok((Self::decode(body).map_err(|error| Error::damaged(shown, error))?, hash))
     }
+}
+
+fn seal(format: u32, body: &[u8]) -> (Bytes, String) {
+    let mut bytes = Vec::with_capacity(HEAD_BYTES + body.len() + HASH_BYTES);
+    bytes.extend_from_slice(MAGIC);
+    bytes.extend_from_slice(&format.to_be_bytes());
+    bytes.extend_from_slice(body);
+    let hash = Sha256::digest(&bytes);
+    bytes.extend_from_slice(&hash);
+    (bytes.into(), text::hex(&hash))
+}
+
+fn inflate(body: &[u8]) -> std::io::Result<Bytes> {
+    let (mut reader, mut plain) = (DeflateDecoder::new(body).take(INFLATED_BYTES), Vec::new());
+    reader.read_to_end(&mut plain)?;
+    if reader.limit() == 0 { Err(std::io::Error::other("it is larger than any chunk")) } else { Ok(plain.into()) }
 }
 
 #[cfg(test)]
@@ -196,6 +223,20 @@ mod tests {
     }
 
     #[test]
+    fn format_2_is_raw_deflate_and_is_used_only_if_it_is_smaller() {
+        let stored_block = [&[1, 60, 0, !60, !0], chunk().encode_to_vec().as_slice()].concat();
+        assert_eq!(Chunk::unseal("it", seal(2, &stored_block).0).unwrap().0, chunk());
+        assert!(matches!(Chunk::unseal("it", seal(2, &[7]).0), Err(Error::Damaged(_))));
+        let (mut large, mut rng) = (chunk(), fastrand::Rng::with_seed(1));
+        large.entries[0].data = "an order ".repeat(10_000).into();
+        let (bytes, hash) = large.seal_compressed();
+        assert!(bytes.len() < 9_000);
+        assert_eq!(Chunk::unseal("it", bytes).unwrap(), (large.clone(), hash));
+        large.entries[0].data = (0..90_000).map(|_| rng.u8(..)).collect();
+        assert!(large.seal_compressed() == large.seal());
+    }
+
+    #[test]
     fn any_changed_or_missing_byte_is_damage() {
         let (whole, _) = chunk().seal();
         for at in 0..whole.len() {
@@ -208,7 +249,7 @@ mod tests {
 
     #[test]
     fn a_newer_format_is_not_taken_for_damage() {
-        let mut bytes = b"TRCHUNK\n\0\0\0\x02".to_vec();
+        let mut bytes = b"TRCHUNK\n\0\0\0\x03".to_vec();
         let hash = Sha256::digest(&bytes);
         bytes.extend_from_slice(&hash);
         assert!(matches!(Chunk::unseal("it", bytes.into()), Err(Error::TooNew(_))));

@@ -17,6 +17,8 @@ pub struct Health {
     pub uploaded_bytes: u64,
     /// Gaps that this process has written, apart from those with which an archive begins.
     pub gaps: u64,
+    /// How often this process has found damage that needed a new base.
+    pub damages: u64,
     /// The kind of problem that each task has, if it has one.
     problems: BTreeMap<String, &'static str>,
 }
@@ -73,7 +75,8 @@ impl Monitor {
     /// Forgets what concerns the cluster so far.
     pub(crate) fn reset(&self) {
         self.update(|health| {
-            *health = Health { uploaded_bytes: health.uploaded_bytes, gaps: health.gaps, ..Health::default() }
+            let Health { uploaded_bytes, gaps, damages, .. } = *health;
+            *health = Health { uploaded_bytes, gaps, damages, ..Health::default() };
         });
     }
 }

@@ -26,6 +26,8 @@ pub struct Faults {
     pub refuses_bases: bool,
     /// Whether it reports a conflict for each manifest without storing it, as S3 may while another write is under way.
     pub conflicts_on_manifests: bool,
+    /// Whether it deletes nothing.
+    pub refuses_deletes: bool,
     /// Whether it lets an object be created twice.
     pub ignores_conditions: bool,
     /// Draws delays, failed requests and lost replies.
@@ -123,6 +125,9 @@ impl ObjectStore for Faulty {
     }
 
     fn delete_stream(&self, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
+        if self.faults.lock().refuses_deletes {
+            return paths.map(|_| Err(failure("403 Forbidden"))).boxed();
+        }
         self.objects.delete_stream(paths)
     }
 

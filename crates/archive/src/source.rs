@@ -32,6 +32,7 @@ pub struct Page {
     pub has_more: bool,
     pub until_ms: Option<u64>,
     pub confirmed_ms: Option<u64>,
+    pub is_sealed: bool,
 }
 
 impl From<LogPage> for Page {
@@ -51,6 +52,7 @@ impl From<LogPage> for Page {
             has_more: page.more,
             until_ms: page.complete_until.map(text::unix_ms),
             confirmed_ms: page.confirmed_at.map(text::unix_ms),
+            is_sealed: page.sealed,
         }
     }
 }

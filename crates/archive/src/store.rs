@@ -1,5 +1,6 @@
 //! A folder in object storage. Its errors name the object and the cause.
 
+mod clients;
 mod location;
 mod s3;
 mod upload;
@@ -16,6 +17,7 @@ use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{GetResult, ObjectStore, ObjectStoreExt as _, PutMode};
 
+use self::clients::Clients;
 pub use self::location::Location;
 pub use self::s3::Credentials;
 use crate::{Error, text};
@@ -23,7 +25,8 @@ use crate::{Error, text};
 /// A folder in S3 or on a disk. Clones share their connections.
 #[derive(Debug, Clone)]
 pub struct Store {
-    objects: Arc<dyn ObjectStore>,
+    clients: Arc<Clients>,
+    is_patient: bool,
     prefix: Path,
     shown: String,
     /// The folder, if it is on a disk.
@@ -38,30 +41,41 @@ impl Store {
         match location {
             Location::S3 { bucket, prefix } => {
                 let prefix = Path::parse(prefix).map_err(|error| wrong(&error))?;
-                let objects = Arc::new(s3::connect(bucket, credentials, s3::variables())?);
-                Ok(Self { objects, prefix, shown, folder: None })
+                let clients = Arc::new(s3::connect(bucket, credentials, s3::variables())?);
+                Ok(Self { clients, is_patient: false, prefix, shown, folder: None })
             }
             Location::Folder(path) => {
                 let folder = resolved(path).map_err(|error| wrong(&error))?;
                 let prefix = Path::from_absolute_path(&folder).map_err(|error| wrong(&error))?;
-                Ok(Self {
-                    objects: Arc::new(LocalFileSystem::new().with_fsync(true)),
-                    prefix,
-                    shown,
-                    folder: Some(folder),
-                })
+                let clients = Arc::new(Clients::only(Arc::new(LocalFileSystem::new().with_fsync(true))));
+                Ok(Self { clients, is_patient: false, prefix, shown, folder: Some(folder) })
             }
         }
     }
 
     pub(crate) fn over(objects: Arc<dyn ObjectStore>) -> Self {
-        Self { objects, prefix: Path::from("archive"), shown: "s3://orders/archive".to_owned(), folder: None }
+        let (clients, shown) = (Arc::new(Clients::only(objects)), "s3://orders/archive".to_owned());
+        Self { clients, is_patient: false, prefix: Path::from("archive"), shown, folder: None }
     }
 
     /// A folder in this one.
     pub(crate) fn below(&self, name: &str) -> Self {
         let folder = self.folder.as_ref().map(|folder| folder.join(name));
-        Self { objects: self.objects.clone(), prefix: self.path(name), shown: self.url(name), folder }
+        Self { prefix: self.path(name), shown: self.url(name), folder, ..self.clone() }
+    }
+
+    /// The same folder, where each request outlasts a minute of throttling.
+    pub(crate) fn patient(&self) -> Self {
+        Self { is_patient: true, ..self.clone() }
+    }
+
+    fn objects(&self) -> &Arc<dyn ObjectStore> {
+        self.clients.get(self.is_patient)
+    }
+
+    /// Whether an error of this store may pass by itself, unlike a wrong path or bucket.
+    pub(crate) fn is_outage(&self, error: &Error) -> bool {
+        self.folder.is_none() && matches!(error, Error::Store(_)) && error.may_pass()
     }
 
     fn path(&self, name: &str) -> Path {
@@ -110,7 +124,13 @@ impl Store {
     /// Creates an object. `false`: the name is taken, perhaps by an attempt of this call whose reply was lost; or S3 has answered 409,
     /// because another write of it was under way.
     pub(crate) async fn create(&self, name: &str, bytes: Bytes) -> Result<bool, Error> {
-        match self.objects.put_opts(&self.path(name), bytes.into(), PutMode::Create.into()).await {
+        let path = self.path(name);
+        let put = || self.objects().put_opts(&path, bytes.clone().into(), PutMode::Create.into());
+        let mut result = put().await;
+        if result.as_ref().is_err_and(|error| self.clients.adapt_to(error)) {
+            result = put().await;
+        }
+        match result {
             Ok(_) => Ok(true),
             Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
             Err(error) => Err(self.failed("write", name)(error)),
@@ -137,7 +157,7 @@ impl Store {
     }
 
     async fn begin_get(&self, name: &str) -> Result<Option<GetResult>, Error> {
-        self.found(name, self.objects.get(&self.path(name)).await)
+        self.found(name, self.objects().get(&self.path(name)).await)
     }
 
     pub(crate) async fn get(&self, name: &str) -> Result<Option<Bytes>, Error> {
@@ -156,25 +176,33 @@ impl Store {
     }
 
     pub(crate) async fn exists(&self, name: &str) -> Result<bool, Error> {
-        Ok(self.found(name, self.objects.head(&self.path(name)).await)?.is_some())
+        Ok(self.found(name, self.objects().head(&self.path(name)).await)?.is_some())
     }
 
     /// The names of the objects below this folder that sort after `after`, in any order.
     pub(crate) fn list(&self, after: Option<&str>) -> BoxStream<'static, Result<String, Error>> {
+        self.sizes(after).map_ok(|(name, _)| name).boxed()
+    }
+
+    /// The same names, each with the size of its object.
+    pub(crate) fn sizes(&self, after: Option<&str>) -> BoxStream<'static, Result<(String, u64), Error>> {
         let all = match after {
-            Some(after) => self.objects.list_with_offset(Some(&self.prefix), &self.path(after)),
-            None => self.objects.list(Some(&self.prefix)),
+            Some(after) => self.objects().list_with_offset(Some(&self.prefix), &self.path(after)),
+            None => self.objects().list(Some(&self.prefix)),
         };
         let depth = self.prefix.parts_count();
         let name = move |path: Path| {
             path.parts().skip(depth).map(|part| part.as_ref().to_owned()).collect::<Vec<_>>().join("/")
         };
-        all.map_ok(move |object| name(object.location)).map_err(self.failed("list", "")).boxed()
+        // With versioning, SeaweedFS also lists `after` itself.
+        let after = after.map(|after| self.path(after));
+        let all = all.try_filter(move |object| std::future::ready(Some(&object.location) > after.as_ref()));
+        all.map_ok(move |object| (name(object.location), object.size)).map_err(self.failed("list", "")).boxed()
     }
 
     /// The names of the folders in this one, sorted.
     pub(crate) async fn folders(&self) -> Result<Vec<String>, Error> {
-        let found = self.objects.list_with_delimiter(Some(&self.prefix)).await.map_err(self.failed("list", ""))?;
+        let found = self.objects().list_with_delimiter(Some(&self.prefix)).await.map_err(self.failed("list", ""))?;
         let mut names: Vec<_> = found.common_prefixes.iter().filter_map(Path::filename).map(str::to_owned).collect();
         names.sort();
         Ok(names)
@@ -189,7 +217,7 @@ impl Store {
         let mut batches = std::pin::pin!(names.try_chunks(1_000));
         while let Some(batch) = batches.try_next().await.map_err(|error| error.1)? {
             let paths: Vec<_> = batch.iter().map(|name| Ok(self.path(name))).collect();
-            let mut deleted = self.objects.delete_stream(futures::stream::iter(paths).boxed());
+            let mut deleted = self.objects().delete_stream(futures::stream::iter(paths).boxed());
             while let Some(result) = deleted.next().await {
                 match result {
                     Ok(_) | Err(object_store::Error::NotFound { .. }) => {}

@@ -20,7 +20,7 @@ pub(crate) fn drills(workspace: &Workspace) -> Result<Command, String> {
     let rail = workspace.build_rail(Profile::Dev)?;
     let chaos = workspace.build_as_for_tests("chaos", &[])?;
     let mut command = Command::new(chaos);
-    // Only the drill `region` needs these two. It finds QuickCart beside `rail`, and fails by itself without an S3 server.
+    // The drill `region` finds QuickCart beside `rail`. It and `buckets` fail by themselves without an S3 server.
     workspace.build_as_for_tests("quickcart", &[])?;
     command.envs(packages::programs(workspace).inspect_err(|problem| eprintln!("{problem}")));
     command.arg("--rail").arg(rail).arg("--dir").arg(dir);

@@ -1,14 +1,24 @@
 //! When a base is due, and taking it.
 
-use super::{Archiver, Seen};
+use std::convert::Infallible;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::{AGAIN, Archiver, LOOK, Seen};
 use crate::base::{self, Base, BaseGroup, Link};
 use crate::chain::Tip;
+use crate::inspection::{Inspection, Scope};
 use crate::source::Source;
 use crate::{Catalog, Error, Store, backup, text};
 
 pub(super) const DAY_MS: u64 = 24 * 3_600 * 1_000;
 /// A base is due when the log since the last one exceeds this, and also that base's size.
 const LOG_BYTES: u64 = 4 << 30;
+/// The longest pause after a base has failed. Each attempt costs a node a checkpoint.
+const BASE_AGAIN: Duration = Duration::from_secs(300);
+/// The longest pause between two repairs, which a store reaches if it damages every base.
+const REPAIR_AGAIN: Duration = Duration::from_secs(3_600);
 
 /// Why a base is due. `None`: it is not, or a chain is not ready for one.
 fn due(catalog: &Catalog, seen: &Seen) -> Option<&'static str> {
@@ -21,6 +31,7 @@ fn due(catalog: &Catalog, seen: &Seen) -> Option<&'static str> {
     };
     let numbers = |version: &str| version.split('.').map(|part| part.parse().unwrap_or(0)).collect::<Vec<u64>>();
     let reasons = [
+        (catalog.open_damage().next().is_some(), "the archive is damaged"),
         (!catalog.reach(base).1, "a chain has a gap"),
         (
             seen.entry_format > base.entry_format || numbers(&seen.version) > numbers(&base.version),
@@ -36,6 +47,26 @@ fn due(catalog: &Catalog, seen: &Seen) -> Option<&'static str> {
 }
 
 impl<S: Source> Archiver<'_, S> {
+    pub(super) async fn keep_bases(&self) -> Infallible {
+        let (mut pause, mut repaired, mut repair_pause) = (LOOK, Instant::now(), Duration::ZERO);
+        loop {
+            sleep(pause).await;
+            let is_repair = self.catalog.lock().open_damage().next().is_some() && self.base_due().is_some();
+            let since = repaired.elapsed();
+            if is_repair && since < repair_pause {
+                continue;
+            }
+            let result = self.take_base_if_due().await;
+            self.note("taking a base", &result);
+            pause = if result.is_ok() { LOOK } else { (2 * pause).clamp(AGAIN, BASE_AGAIN) };
+            if is_repair && result.is_ok() {
+                repair_pause =
+                    if since > 2 * REPAIR_AGAIN { AGAIN } else { (2 * repair_pause).clamp(AGAIN, REPAIR_AGAIN) };
+                repaired = Instant::now();
+            }
+        }
+    }
+
     fn base_due(&self) -> Option<&'static str> {
         due(&self.catalog.lock(), &self.seen.lock())
     }
@@ -54,6 +85,23 @@ impl<S: Source> Archiver<'_, S> {
         }
         self.reread_bases().await?;
         let Some(reason) = self.base_due() else { return Ok(()) };
+        self.take_base(reason).await.map(drop)
+    }
+
+    /// Takes a base and reads it back, whether or not another archiver runs.
+    pub(crate) async fn take_base_now(mut self) -> Result<Base, Error> {
+        // The archiver that runs may be older than this program, and must be able to continue the chains.
+        self.may_compress = false;
+        for group in 1..=self.read(1, u64::MAX).await?.groups {
+            // A gap that is due must come before the base.
+            while self.copy(group, &mut None).await? {}
+        }
+        let base = self.take_base("it was requested").await?;
+        let mut inspection = Inspection::new(&self.archive, &self.catalog.lock(), &base, &[Scope::Files]);
+        inspection.next_damage().await?.map_or(Ok(base), |damage| Err(Error::Damaged(damage.text)))
+    }
+
+    async fn take_base(&self, reason: &str) -> Result<Base, Error> {
         let name = format!("{}-{}", base::stamp(self.seen.lock().time_ms), text::unique());
         let store = self.archive.bases().below(&name);
         // The store is asked first: while it is down, no node makes a checkpoint in vain.
@@ -66,14 +114,14 @@ impl<S: Source> Archiver<'_, S> {
                 return Err(error);
             }
         };
-        store.claim(base::NAME, base.encode().into()).await?;
+        store.patient().claim(base::NAME, base.encode().into()).await?;
         self.monitor.log(&format!("took the base {} of {} bytes: {reason}", base.name, base.bytes));
-        self.reread_bases().await
+        self.reread_bases().await.map(|()| base)
     }
 
     async fn upload_base(&self, name: String, store: &Store) -> Result<Base, Error> {
         // Both are from before the backup, which has all that was acknowledged. So it has reached them.
-        let (tips, Seen { time_ms: until_ms, version, entry_format }) =
+        let (tips, Seen { time_ms: until_ms, version, entry_format, .. }) =
             (self.catalog.lock().tips.clone(), self.seen.lock().clone());
         let incoming = self.source.back_up().await?;
         if incoming.manifest.cluster_id != self.archive.cluster_id() {

@@ -14,19 +14,14 @@ const FULL_BYTES: u64 = 12 << 20;
 const UNCHECKED_BYTES: u64 = 64 << 20;
 /// What an entry counts beside its data.
 const ENTRY_BYTES: u64 = 32;
+/// Chunks are compressed from this entry format on. A standby that cannot inflate them could not apply such entries either.
+const COMPRESSED_FROM: u32 = 12;
 
 /// A chunk that the store has not confirmed. It is kept, so that a store's outage causes no reads from the cluster.
 pub(crate) struct Unsent {
     bytes: Bytes,
     tip: Tip,
     has_more: bool,
-}
-
-impl Unsent {
-    fn of(chunk: Chunk, has_more: bool) -> Self {
-        let (bytes, hash) = chunk.seal();
-        Self { bytes, tip: Tip::whole(chunk.header, hash), has_more }
-    }
 }
 
 /// The header of an empty chunk that follows `tip`.
@@ -64,6 +59,12 @@ impl<S: Source> Archiver<'_, S> {
         self.catalog.lock().tips.get(&group).cloned()
     }
 
+    fn unsent(&self, chunk: Chunk, has_more: bool) -> Unsent {
+        let compresses = self.may_compress && self.seen.lock().entry_format >= COMPRESSED_FROM;
+        let (bytes, hash) = if compresses { chunk.seal_compressed() } else { chunk.seal() };
+        Unsent { bytes, tip: Tip::whole(chunk.header, hash), has_more }
+    }
+
     fn set_tip(&self, group: u32, tip: Tip) {
         self.catalog.lock().set_tip(group, tip);
         self.publish();
@@ -99,6 +100,7 @@ impl<S: Source> Archiver<'_, S> {
         }
         let Some(Unsent { bytes, tip, has_more }) = unsent.as_ref() else { return Ok(false) };
         let (chain, has_more) = (self.archive.chain(group), *has_more);
+        self.uploading.lock().insert(group);
         let tip = if chain.create(tip.number, bytes.clone()).await? {
             self.monitor.update(|health| health.uploaded_bytes += bytes.len() as u64);
             if tip.header.is_gap && tip.header.until_ms > 0 {
@@ -114,6 +116,7 @@ impl<S: Source> Archiver<'_, S> {
             chain.tip_at(chain.end_of_run(tip.number).await?).await?
         };
         *unsent = None;
+        self.uploading.lock().remove(&group);
         self.set_tip(group, tip);
         Ok(has_more)
     }
@@ -137,11 +140,11 @@ impl<S: Source> Archiver<'_, S> {
             let bytes = header.chain_bytes - tip.header.chain_bytes;
             let Some(last) = chunk.entries.last() else {
                 let is_due = header.until_ms >= tip.header.until_ms + text::millis(IDLE);
-                return Ok(is_due.then(|| Unsent::of(chunk, false)));
+                return Ok(is_due.then(|| self.unsent(chunk, false)));
             };
             match (last.state_checksum, page.has_more) {
                 (Some(_), has_more) if !has_more || bytes >= FULL_BYTES => {
-                    return Ok(Some(Unsent::of(chunk, has_more)));
+                    return Ok(Some(self.unsent(chunk, has_more)));
                 }
                 // The last page came from another node, which is behind.
                 (None, false) => return Ok(None),
@@ -165,7 +168,7 @@ impl<S: Source> Archiver<'_, S> {
         }
         let header =
             Header { is_gap: true, last: page.applied, last_crc32: None, version: page.version, ..header_after(tip) };
-        Ok(page.applied.map(|_| Unsent::of(Chunk { header, entries: Vec::new() }, true)))
+        Ok(page.applied.map(|_| self.unsent(Chunk { header, entries: Vec::new() }, true)))
     }
 
     /// The entries after `header`. `None`: no node has them.
@@ -191,13 +194,18 @@ impl<S: Source> Archiver<'_, S> {
     }
 
     /// Reads from a node that is current.
-    async fn read(&self, group: u32, from: u64) -> Result<Page, Error> {
+    pub(super) async fn read(&self, group: u32, from: u64) -> Result<Page, Error> {
         let page = self.source.read(group, from).await?;
         if page.cluster_id != self.archive.cluster_id() {
             return Err(Error::OtherCluster(page.cluster_id));
         }
         if let Some(time_ms) = page.confirmed_ms {
-            *self.seen.lock() = Seen { time_ms, version: page.version.clone(), entry_format: page.entry_format };
+            *self.seen.lock() = Seen {
+                time_ms,
+                version: page.version.clone(),
+                entry_format: page.entry_format,
+                is_sealed: page.is_sealed,
+            };
         }
         self.open_chains(group, &page).await?;
         Ok(page)

@@ -2,19 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use configparser::ini::Ini;
-use object_store::aws::{AmazonS3, AmazonS3Builder};
-use object_store::{BackoffConfig, Certificate, ClientOptions, RetryConfig};
+use object_store::aws::{AmazonS3Builder, AwsCredential};
+use object_store::{Certificate, ClientOptions, CredentialProvider};
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
+use super::clients::Clients;
 use crate::Error;
 
 /// How long a request may wait for its answer, or for the next bytes of it. A download as a whole has no limit.
 const SILENCE: Duration = Duration::from_secs(30);
-/// Retries of one request. They are few: an archiver tries again by itself, and a person wants to see the error.
-const RETRIES: usize = 4;
-const RETRY_FOR: Duration = Duration::from_secs(10);
+/// How long the keys of a profile are used before its files are read again.
+const REREAD: Duration = Duration::from_secs(1);
 
 const KEY: &str = "AWS_ACCESS_KEY_ID";
 const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
@@ -48,8 +51,42 @@ pub(super) fn variables() -> Variables {
     std::env::vars_os().filter_map(text).filter(|(_, value)| !value.is_empty()).collect()
 }
 
-pub(super) fn connect(bucket: &str, credentials: Credentials, variables: Variables) -> Result<AmazonS3, Error> {
-    let variables = settle(credentials, variables)?;
+/// The keys of a profile, which another program may renew. The library renews those that it fetches itself.
+struct ProfileKeys {
+    given: Variables,
+    last: Mutex<(Arc<AwsCredential>, Instant)>,
+}
+
+fn keys(variables: &Variables) -> Option<Arc<AwsCredential>> {
+    let get = |name: &str| variables.get(name).cloned();
+    Some(Arc::new(AwsCredential { key_id: get(KEY)?, secret_key: get(SECRET)?, token: get("AWS_SESSION_TOKEN") }))
+}
+
+#[async_trait::async_trait]
+impl CredentialProvider for ProfileKeys {
+    type Credential = AwsCredential;
+
+    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
+        let mut last = self.last.lock();
+        // A file that is being rewritten may have no keys. The last ones serve meanwhile.
+        if last.1.elapsed() >= REREAD
+            && let Some(keys) = settle(Credentials::Environment, self.given.clone()).ok().as_ref().and_then(keys)
+        {
+            *last = (keys, Instant::now());
+        }
+        Ok(last.0.clone())
+    }
+}
+
+/// The variables may hold secrets.
+impl std::fmt::Debug for ProfileKeys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ProfileKeys")
+    }
+}
+
+pub(super) fn connect(bucket: &str, credentials: Credentials, given: Variables) -> Result<Clients, Error> {
+    let variables = settle(credentials, given.clone())?;
     // An error means that the process has a provider already.
     let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
     let mut client = ClientOptions::new().with_timeout_disabled().with_read_timeout(SILENCE);
@@ -67,14 +104,16 @@ pub(super) fn connect(bucket: &str, credentials: Credentials, variables: Variabl
         }
         client = all.into_iter().fold(client, ClientOptions::with_root_certificate);
     }
-    let retry = RetryConfig { backoff: BackoffConfig::default(), max_retries: RETRIES, retry_timeout: RETRY_FOR };
-    let mut builder = AmazonS3Builder::new().with_client_options(client).with_retry(retry);
+    let mut builder = AmazonS3Builder::new().with_client_options(client);
+    if let Some(keys) = keys(&variables).filter(|_| !given.contains_key(KEY)) {
+        builder = builder.with_credentials(Arc::new(ProfileKeys { given, last: Mutex::new((keys, Instant::now())) }));
+    }
     for (name, value) in variables.iter().filter(|(name, _)| name.starts_with("AWS_")) {
         if let Ok(key) = name.to_ascii_lowercase().parse() {
             builder = builder.with_config(key, value);
         }
     }
-    let built = builder.with_bucket_name(bucket).build();
+    let built = Clients::of_bucket(builder.with_bucket_name(bucket));
     built.map_err(|error| Error::Config(format!("expected valid AWS_* variables, but {}", super::cause(&error))))
 }
 

@@ -27,7 +27,7 @@ impl Store {
     pub(crate) async fn upload(&self, name: String, size: u64) -> Result<Upload<'_>, Error> {
         let mut parts = None;
         if size > PART_BYTES {
-            let begun = self.objects.put_multipart(&self.path(&name)).await;
+            let begun = self.objects().put_multipart(&self.path(&name)).await;
             let part = usize::try_from(PART_BYTES.max(size.div_ceil(PARTS))).unwrap_or(usize::MAX);
             parts = Some(WriteMultipart::new_with_chunk_size(begun.map_err(self.failed("write", &name))?, part));
         }
@@ -51,7 +51,7 @@ impl Upload<'_> {
         let Self { store, name, parts, held } = self;
         let done = match parts {
             Some(parts) => parts.finish().await,
-            None => store.objects.put(&store.path(&name), PutPayload::from_iter(held)).await,
+            None => store.objects().put(&store.path(&name), PutPayload::from_iter(held)).await,
         };
         done.map(drop).map_err(store.failed("write", &name))
     }

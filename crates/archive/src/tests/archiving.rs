@@ -6,16 +6,6 @@ use futures::TryStreamExt as _;
 use super::*;
 use crate::archiver::{Archiver, Pruned};
 
-/// Starts an archiver again whenever it cannot begin, as a service manager does.
-async fn restarted(world: &World, monitor: &Monitor) -> Result<Infallible, Error> {
-    loop {
-        match archiver::run_from(&world.store, &world.cluster, OPTIONS, monitor).await {
-            Err(Error::Store(_)) => pass_async(SECOND).await,
-            ended => return ended,
-        }
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn whatever_fails_each_time_that_is_called_restorable_gives_the_live_state() {
     let (mut gaps, mut restores) = (0, 0);
@@ -48,7 +38,11 @@ async fn whatever_fails_each_time_that_is_called_restorable_gives_the_live_state
             (*world.objects.faults(), world.cluster.facts().has_majority) = (Default::default(), true);
             pass_async(320 * SECOND).await;
         };
-        beside(restarted(&world, &world.archiver.monitor), beside(restarted(&world, &other.monitor), story)).await;
+        let second = archiver::run_from(&world.store, &world.cluster, OPTIONS, &other.monitor);
+        beside(world.run_archiver(), beside(second, story)).await;
+        let has_alerted =
+            |watched: &Watched| watched.lines.lock().iter().any(|line| line.contains("as it was written"));
+        assert!(!has_alerted(&world.archiver) && !has_alerted(&other), "seed {seed}: a failure was taken for damage");
         assert_eq!([world.archiver.problems(), other.problems()], [[""; 0]; 2], "seed {seed}");
         assert_eq!(world.restore(None).await.unwrap().0, world.cluster.states(), "seed {seed}");
         let windows = world.catalog().await.windows();
@@ -262,4 +256,96 @@ async fn the_end_of_a_long_chain_is_found_in_few_requests_and_beyond_a_hole() {
     );
     assert!(world.objects.faults().requests < 60);
     assert_eq!(chain.last_number(Some(2_999)).await.unwrap(), Some(5_431));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_archiver_that_starts_during_an_outage_alerts_and_waits() {
+    let world = World::new();
+    world.objects.faults().is_down = true;
+    let story = async {
+        world.work(60).await;
+        assert_eq!(world.archiver.problems(), ["store"]);
+        world.objects.faults().is_down = false;
+    };
+    world.archived(story).await;
+    assert_eq!((world.restore(None).await.unwrap().0, world.archiver.problems()), (world.cluster.states(), vec![]));
+}
+
+async fn stopped_after(world: &World, story: impl Future<Output = ()>) -> Result<(), Error> {
+    let options = Options::new(archiver::IDLE, DAY);
+    Box::pin(archiver::run_until(&world.store, &world.cluster, options, &world.archiver.monitor, story)).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_archives_all_that_was_acknowledged_also_past_a_gap() {
+    for purged in [&[][..], &[0, 1]] {
+        let world = World::new();
+        let story = async {
+            world.work(2).await;
+            world.cluster.add_group();
+            world.work(1).await;
+            world.cluster.purge(purged);
+        };
+        let begun_ms = world.cluster.now_ms();
+        stopped_after(&world, story).await.unwrap();
+        assert!(world.cluster.now_ms() < begun_ms + 5_000, "it does not wait for the next chunk's turn");
+        assert_eq!(world.restore(None).await.unwrap().0, world.cluster.states());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_fails_only_if_entries_are_known_to_be_left_behind() {
+    for (is_down, has_majority) in [(true, true), (true, false), (false, false)] {
+        let world = World::new();
+        let story = async {
+            world.work(2).await;
+            world.objects.faults().is_down = is_down;
+            world.work(10).await;
+            world.cluster.facts().has_majority = has_majority;
+        };
+        let ended = stopped_after(&world, story).await;
+        assert_eq!(ended.is_err(), is_down);
+        match ended {
+            Ok(()) => world.archiver.has_said("may lack its last entries"),
+            Err(error) => says(&error, &["nothing after 2027-"]),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_chain_goes_on_compressed_once_no_older_standby_could_follow_it() {
+    let world = World::new();
+    for (entry_format, chunk_format) in [(11, 1), (12, 2)] {
+        world.cluster.facts().entry_format = entry_format;
+        world.archived(async { (0..100).for_each(|_| world.cluster.write_to_all()) }).await;
+        assert_eq!(world.archive().chain(1).get(world.tip().await).await.unwrap().unwrap()[11], chunk_format);
+        assert_eq!(world.restore(None).await.unwrap().0, world.cluster.states());
+    }
+    assert_eq!(world.catalog().await.windows().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_promotion_raises_no_alert_while_the_cluster_is_sealed() {
+    let world = World::new();
+    world.archive().store.create("PROMOTED", Bytes::new()).await.unwrap();
+    for is_sealed in [true, false] {
+        world.cluster.facts().is_sealed = is_sealed;
+        world.archived(pass_async(10 * SECOND)).await;
+        assert_eq!(world.archiver.lines.lock().iter().any(|line| line.contains("was promoted")), !is_sealed);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_that_takes_over_the_address_is_recorded_as_the_successor_but_an_old_one_is_not() {
+    const NEW: &str = "0123456789abcdef0123456789abcdef";
+    let world = World::new();
+    let story = async {
+        for id in [NEW, ID] {
+            world.cluster.facts().id = id.into();
+            world.work(4).await;
+        }
+    };
+    world.archived(story).await;
+    assert!(world.store.exists(&format!("{ID}/successors/{NEW}")).await.unwrap());
+    assert!(!world.store.exists(&format!("{NEW}/successors/{ID}")).await.unwrap());
 }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::backup::Incoming;
 use crate::chunk::index_after;
 use crate::manifest::{Manifest, SavedFile};
-use crate::replay::{Progress, Replica};
+use crate::replay::{Progress, Replica, Until};
 use crate::source::{Page, Source};
 use crate::{Entry, EntryId, Error, text};
 
@@ -53,6 +53,8 @@ impl State {
 pub(super) struct Facts {
     pub(super) id: String,
     pub(super) version: String,
+    pub(super) entry_format: u32,
+    pub(super) is_sealed: bool,
     pub(super) term: u64,
     pub(super) has_majority: bool,
     pub(super) skipped: Duration,
@@ -79,6 +81,8 @@ impl Cluster {
         let facts = Facts {
             id: ID.into(),
             version: "0.9.0".into(),
+            entry_format: 12,
+            is_sealed: false,
             term: 1,
             has_majority: true,
             skipped: Duration::ZERO,
@@ -159,6 +163,8 @@ impl Cluster {
         let page = Page {
             cluster_id: facts.id.clone(),
             version: facts.version.clone(),
+            is_sealed: facts.is_sealed,
+            entry_format: facts.entry_format,
             groups: u32::try_from(facts.logs.len()).unwrap(),
             applied: log.last().map(|(entry, _)| entry.id),
             is_purged: from < kept_from,
@@ -224,6 +230,8 @@ pub(super) struct Model {
     states: States,
     incoming: BTreeMap<String, Vec<u8>>,
     progress: Option<Progress>,
+    /// The index of each sealed Raft group's seal.
+    pub(super) seals: BTreeMap<u32, u64>,
 }
 
 impl Model {
@@ -264,7 +272,7 @@ impl Replica for Model {
         Ok(self.states.get(&group).and_then(|state| state.last))
     }
 
-    fn apply(&mut self, group: u32, entries: &[Entry], until_ms: Option<u64>) -> Result<bool, Error> {
+    fn apply(&mut self, group: u32, entries: &[Entry], until: Until) -> Result<Option<u64>, Error> {
         assert!(entries.last().is_none_or(|last| last.state_checksum.is_some()), "a chunk ends at a checksum");
         for entry in entries {
             let state = self.states.get(&group).copied().unwrap_or_default().after(entry);
@@ -273,11 +281,20 @@ impl Replica for Model {
                 _ if entry.state_checksum.is_some_and(|checksum| checksum != state.digest) => {
                     return Err(Error::Damaged("it gives another state".into()));
                 }
-                (time_ms, _) if until_ms.is_some_and(|until_ms| time_ms >= until_ms) => return Ok(true),
+                (time_ms, _) if until.time_ms().is_some_and(|until_ms| time_ms >= until_ms) => {
+                    return Ok(until.time_ms());
+                }
+                (time_ms, _) if until == Until::Position(crate::Position::new(group, entry.id.index, 0)) => {
+                    return Ok(Some(time_ms));
+                }
                 (_, _) => self.states.insert(group, state),
             };
         }
-        Ok(false)
+        Ok(None)
+    }
+
+    fn sealed_at(&mut self, group: u32) -> Result<Option<u64>, Error> {
+        Ok(self.seals.get(&group).copied())
     }
 
     fn save(&mut self, progress: &Progress) -> Result<(), Error> {

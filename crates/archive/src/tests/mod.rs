@@ -2,7 +2,10 @@
 
 mod archiving;
 mod cluster;
+mod handing_over;
 mod promoting;
+mod reading;
+mod repairing;
 mod restoring;
 
 use std::convert::Infallible;

@@ -1,8 +1,18 @@
 //! `rail archive`: copies the log to object storage as it grows, and makes a new cluster from any moment in it.
 
+mod base;
+mod hand_over;
 mod metrics;
 #[cfg(feature = "server")]
+mod promote;
+#[cfg(feature = "server")]
+mod rehearse;
+#[cfg(feature = "server")]
 mod restore;
+#[cfg(feature = "server")]
+mod restored;
+#[cfg(feature = "server")]
+mod standby;
 mod status;
 
 use std::path::PathBuf;
@@ -38,17 +48,24 @@ pub(crate) struct ArchiveArgs {
 enum Verb {
     /// Copy the log and a daily backup to the archive until stopped; two may run at once
     Run(Box<RunArgs>),
+    /// Take a base now and read it back, whether or not an archiver runs
+    Base(Box<base::BaseArgs>),
     /// Show which times can be restored; exit code 1 if it finds damage
     Status(status::StatusArgs),
+    /// Seal the cluster for a planned switchover, and wait until the archive has all its work
+    HandOver(Box<hand_over::HandOverArgs>),
     /// Restore any archived moment into the data directory of a new, paused cluster
     #[cfg(feature = "server")]
     Restore(restore::RestoreArgs),
     /// Keep a data directory up to date with the archive until stopped
     #[cfg(feature = "server")]
-    Standby(restore::StandbyArgs),
+    Standby(standby::StandbyArgs),
     /// Make a standby the first node of a new cluster, after the archived one is lost
     #[cfg(feature = "server")]
-    Promote(restore::PromoteArgs),
+    Promote(promote::PromoteArgs),
+    /// Restore the archive, check the result and delete it; writes nothing to the store
+    #[cfg(feature = "server")]
+    Rehearse(rehearse::RehearseArgs),
 }
 
 /// Where an archive is.
@@ -104,29 +121,28 @@ fn time(ms: u64) -> String {
 pub(crate) async fn run(args: ArchiveArgs, format: Format) -> Result<Exit, Failure> {
     match args.verb {
         Verb::Run(args) => archive(*args).await,
+        Verb::Base(args) => base::run(*args, format).await,
+        Verb::HandOver(args) => hand_over::run(*args, format).await,
         Verb::Status(args) => status::run(args, format).await,
         #[cfg(feature = "server")]
-        Verb::Restore(args) => restore::restore(args, format).await,
+        Verb::Restore(args) => restore::run(args, format).await,
         #[cfg(feature = "server")]
-        Verb::Standby(args) => restore::standby(args).await,
+        Verb::Standby(args) => standby::run(args).await,
         #[cfg(feature = "server")]
-        Verb::Promote(args) => restore::promote(args, format).await,
+        Verb::Promote(args) => promote::run(args, format).await,
+        #[cfg(feature = "server")]
+        Verb::Rehearse(args) => rehearse::run(args, format).await,
     }
 }
 
 async fn archive(args: RunArgs) -> Result<Exit, Failure> {
     let location = Location::parse(&args.place.url)?;
     let (store, client, monitor) = (args.place.access.open(&location)?, args.connection.client()?, Monitor::new(log));
-    let stop = stop_signal();
+    let stop = Box::pin(stop_signal());
     if let Location::Folder(path) = location {
         log(&format!("the archive is a folder on this machine: {}", std::path::absolute(path)?.display()));
     }
     metrics::serve(args.metrics.as_deref(), &monitor, metrics::of_archiver).await?;
-    tokio::select! {
-        biased;
-        () = stop => Ok(Exit::Ok),
-        ended = archiver::run(&store, &client, archiver::Options::new(args.every, args.keep), &monitor) => match ended {
-            Err(error) => Err(error.into()),
-        },
-    }
+    archiver::run(&store, &client, archiver::Options::new(args.every, args.keep), &monitor, stop).await?;
+    Ok(Exit::Ok)
 }

@@ -28,6 +28,7 @@ pub(super) fn troubled(report: &ArchiveReport, now: SystemTime) -> Option<Need> 
         }
         _ if is_silent => ("The archiver has stopped reporting", "Check that it is running."),
         Some("store") => ("The archiver cannot use its store", "Its log names the cause."),
+        Some("damaged") => ("The archive is damaged", "The archiver's log names the object. It takes a new base."),
         Some(_) => ("The archiver has a problem", "Its log names the cause."),
         None if lag(report, now).is_some_and(|lag| lag > LATE) => {
             ("The archive is late", "It is catching up, or waits for a base.")

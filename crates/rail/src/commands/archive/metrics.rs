@@ -12,16 +12,16 @@ use crate::{clock, metrics};
 /// A metric: its name, its type, and what it says.
 type Metric = (&'static str, &'static str, &'static str);
 
-const ARCHIVER: [Metric; 5] = [
+const ARCHIVER: [Metric; 6] = [
     (
         "ticketrail_archive_lag_seconds",
         "gauge",
-        "The age of the newest time that can be restored; without one, the age of the archiver.",
+        "The age of the newest time that can be restored; before the first base, the age of the archiver; infinite if damage has left none.",
     ),
     (
         "ticketrail_archive_problem",
         "gauge",
-        "1 while the archiver has a problem of this `kind`: `store`, `cluster` or `promoted`.",
+        "1 while the archiver has a problem of this `kind`: `store`, `cluster`, `promoted`, `damaged` or `pruning`.",
     ),
     (
         "ticketrail_archive_uploaded_bytes_total",
@@ -34,6 +34,7 @@ const ARCHIVER: [Metric; 5] = [
         "gauge",
         "The age of the newest base; without one, the age of the archiver.",
     ),
+    ("ticketrail_archive_damage_total", "counter", "How often this archiver has found missing or damaged objects."),
 ];
 
 const STANDBY: [Metric; 2] = [
@@ -78,12 +79,14 @@ fn problems(health: &Health, kinds: &[&str]) -> Vec<String> {
 }
 
 pub(super) fn of_archiver(health: &Health, age: &dyn Fn(Option<u64>) -> String) -> String {
+    let is_lost = health.until_ms.is_none() && health.problems().any(|kind| kind == "damaged");
     let samples = [
-        value(age(health.until_ms)),
+        if is_lost { value("+Inf") } else { value(age(health.until_ms)) },
         problems(health, &archiver::PROBLEMS),
         value(health.uploaded_bytes),
         value(health.gaps),
         value(age(health.base_ms)),
+        value(health.damages),
     ];
     ARCHIVER.into_iter().zip(samples).map(|(metric, samples)| lines(metric, &samples)).collect()
 }

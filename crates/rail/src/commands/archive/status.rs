@@ -57,6 +57,7 @@ impl Card for StatusCard {
     fn fields(&self) -> Vec<(&'static str, String)> {
         let archived = match (&self.archived_until, self.lag_seconds) {
             (Some(until), Some(lag)) => format!("{until}, {} ago", short(Duration::from_secs_f64(lag))),
+            (_, _) if !self.bases.is_empty() => "nothing: each base is damaged".to_owned(),
             (_, _) => "nothing yet: no base is complete".to_owned(),
         };
         let mut fields = vec![("cluster", self.cluster_id.clone()), ("archived until", archived)];
