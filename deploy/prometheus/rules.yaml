@@ -315,7 +315,7 @@ groups:
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/archive-late.md
 
       - alert: TicketrailArchiverFails
-        expr: max by (job, kind) (ticketrail_archive_problem{kind!="promoted"}) > 0
+        expr: max by (job, kind) (ticketrail_archive_problem{kind!~"promoted|damaged"}) > 0
         for: 2m
         labels: { severity: ticket, owner: platform }
         annotations:
@@ -343,6 +343,49 @@ groups:
         annotations:
           summary: "the archive of {{ $labels.job }} has a new gap"
           description: The cluster dropped log entries before they were archived. No time between them and the next base can be restored.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/archive-late.md
+
+      # A repair can take less than one scrape. If it takes long, TicketrailArchiveLate pages.
+      - alert: TicketrailArchiveDamaged
+        expr: |
+          group by (job) (
+            ticketrail_archive_problem{kind="damaged"} > 0
+            or increase(ticketrail_archive_damage_total[1h]) > 0
+            or ticketrail_archive_damage_total > 0 unless ticketrail_archive_damage_total offset 1h
+          )
+        labels: { severity: ticket, owner: platform }
+        annotations:
+          summary: "an object in the archive of {{ $labels.job }} is missing or damaged"
+          description: The archiver takes a new base by itself, and its log names the object. Find out what has changed it.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/archive-late.md
+
+      # The result comes from `--metrics-file`, or for the chart's CronJob from kube-state-metrics.
+      - alert: TicketrailRehearsalFailed
+        expr: |
+          group by (instance) (ticketrail_rehearsal_success == 0)
+          or group by (namespace, cronjob) (
+            kube_cronjob_status_last_schedule_time{cronjob=~".+-archive-rehearsal"}
+            unless kube_cronjob_status_last_successful_time >= kube_cronjob_status_last_schedule_time
+            unless kube_cronjob_status_active > 0
+          )
+        for: 5m
+        labels: { severity: ticket, owner: platform }
+        annotations:
+          summary: "the last rehearsal of a restore has failed: {{ $labels.instance }}{{ $labels.namespace }} {{ $labels.cronjob }}"
+          description: A real restore may fail too. The rehearsal's log names the cause.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/archive-late.md
+
+      - alert: TicketrailRehearsalOverdue
+        expr: |
+          group by (instance) (time() - ticketrail_rehearsal_timestamp_seconds > 36 * 3600)
+          or group by (namespace, cronjob) (
+            time() - (kube_cronjob_status_last_schedule_time{cronjob=~".+-archive-rehearsal"} or kube_cronjob_created{cronjob=~".+-archive-rehearsal"})
+            > 36 * 3600
+          )
+        labels: { severity: ticket, owner: platform }
+        annotations:
+          summary: "no restore was rehearsed for 36 hours: {{ $labels.instance }}{{ $labels.namespace }} {{ $labels.cronjob }}"
+          description: Check that the rehearsal is still scheduled.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/archive-late.md
 
       - alert: TicketrailTwoClusters

@@ -121,6 +121,51 @@ fn a_standby_and_then_its_promotion_use_the_volume_of_the_first_server() -> anyh
 }
 
 #[test]
+fn each_guard_of_a_promotion_has_its_own_value() -> anyhow::Result<()> {
+    let Some(helm) = program("helm") else { return Ok(()) };
+    for (from, value, flag) in [
+        ("standby", "force=true", "--force"),
+        ("standby", "ignoreRunning=true", "--ignore-running"),
+        ("standby", "ignorePromotion=true", "--ignore-promotion"),
+        ("standby", "ignoreSuccessor=true", "--ignore-successor"),
+        ("standby", "withoutStore=true", "--without-store"),
+        ("standby", "storeTimeout=10m", "--store-timeout=10m"),
+        ("archive", "acceptLoss=true", "--accept-loss"),
+        ("archive", "untilPosition=2:17+3", "--until-position=2:17+3"),
+    ] {
+        let deployment =
+            instead_of_standby(&helm, &format!("restore.from={from},archive.clusterId={ID},restore.{value}"))?;
+        let command = command(pod(&deployment, "Job", "ticketrail-restore")?)?;
+        ensure!(command.ends_with(&format!("--data-dir=/data {flag} --cluster-id={ID}")), "{command}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_rehearsal_has_a_volume_of_its_own_and_each_pod_can_have_keys_that_are_renewed() -> anyhow::Result<()> {
+    let Some(helm) = program("helm") else { return Ok(()) };
+    let keys = "archive.secret=,archive.profileSecret=keys";
+    let deployment = with_values(&helm, "archive", &["--set", keys])?;
+    let job = &object(&deployment, "CronJob", "ticketrail-archive-rehearsal")?["spec"];
+    let rehearsal = &job["jobTemplate"]["spec"]["template"]["spec"];
+    ensure!(command(rehearsal)? == format!("rail archive rehearse {URL} --data-dir=/data --max-age=5m"), "{job}");
+    ensure!(job["suspend"] == false && rehearsal["volumes"][0]["ephemeral"].is_object(), "{job}");
+    let standing = with_values(&helm, "standby", &["--set", keys])?;
+    let restoring = instead_of_standby(&helm, &format!("{keys},restore.from=archive"))?;
+    for pod in [
+        rehearsal,
+        pod(&deployment, "Deployment", "ticketrail-archiver")?,
+        pod(&standing, "Deployment", "ticketrail-standby")?,
+        pod(&restoring, "Job", "ticketrail-restore")?,
+    ] {
+        let parts =
+            [r#""secretName":"keys""#, r#""mountPath":"/run/secrets/bucket""#, "/run/secrets/bucket/credentials"];
+        ensure!(parts.iter().all(|part| pod.to_string().contains(part)), "{pod}");
+    }
+    Ok(())
+}
+
+#[test]
 fn values_of_the_archive_that_could_not_work_are_refused() -> anyhow::Result<()> {
     let Some(helm) = program("helm") else { return Ok(()) };
     let promote = format!("restore.from=standby,archive.clusterId={ID}");
@@ -134,6 +179,9 @@ fn values_of_the_archive_that_could_not_work_are_refused() -> anyhow::Result<()>
         ("archive", "restore.from=latest,restore.until=2026-12-24T13:00:00Z", "only with `from: archive`"),
         ("archive", "restore.from=archive,restore.until=2026-12-24T13:00:00", "/restore/until"),
         ("archive", "restore.from=archive,restore.force=true", "only with `from: standby`"),
+        ("archive", "restore.from=archive,restore.ignoreRunning=true", "only with `from: standby`"),
+        ("archive", "restore.from=latest,restore.acceptLoss=true", "only with `from: archive` or"),
+        ("archive", "archive.profileSecret=keys", "archive.profileSecret without"),
         ("standby", &promote, "Remove `standby`"),
     ] {
         let error = with_values(&helm, values, &["--set", wrong]).err().map(|error| error.to_string());
@@ -160,6 +208,13 @@ fn alerts_and_dashboards_ask_for_metrics_that_archiver_and_standby_have() -> any
             Ok(names.is_empty().then_some(()))
         });
         told.with_context(|| format!("it does not have {names:?}:\n{}", daemon.log()))?;
+    }
+    // A rehearsal also reports when it fails, so it need not wait for a base.
+    let (file, data_dir) = (cluster.beside("rehearsal.prom"), cluster.beside("rehearsal"));
+    let output = run(archive.command("rehearse")?.arg("--data-dir").arg(data_dir).arg("--metrics-file").arg(&file))?;
+    let page = std::fs::read_to_string(file).with_context(|| said(&output))?;
+    for name in asked.iter().flat_map(|query| metrics(query)).filter(|name| name.starts_with("ticketrail_rehearsal_")) {
+        ensure!(page.lines().any(|line| line.starts_with(name)), "expected {name} in:\n{page}");
     }
     archiver.until_metric("ticketrail_archive_problem{kind=\"promoted\"}", |value| value == 0.0)
 }

@@ -136,7 +136,7 @@ pub(crate) fn all_queries() -> anyhow::Result<Vec<String>> {
 fn alerts_and_dashboards_ask_for_metrics_that_a_server_has() -> anyhow::Result<()> {
     let asked = all_queries()?;
     let mut names: BTreeSet<&str> = asked.iter().flat_map(|query| metrics(query)).collect();
-    let of_others = ["ticketrail_outbox_", "ticketrail_archive_", "ticketrail_standby_"];
+    let of_others = ["ticketrail_outbox_", "ticketrail_archive_", "ticketrail_standby_", "ticketrail_rehearsal_"];
     names.retain(|name| !of_others.iter().any(|prefix| name.starts_with(prefix)));
     ensure!(names.len() > 20 && names.remove(LATE), "expected many metrics, but got {names:?}");
     let source = fs::read_to_string(folder().join("../crates/server/src/metrics/raft.rs"))?;

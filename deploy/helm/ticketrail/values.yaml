@@ -104,8 +104,10 @@ archive:
   url: ""
   # The cluster that a standby follows, or that is restored. Required to promote, and if the archive holds several clusters.
   clusterId: ""
-  # The credentials, in one of three ways. The name of a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY:
+  # The credentials, in one of four ways. The name of a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY:
   secret: ""
+  # The name of a Secret whose key `credentials` is an AWS credentials file. Running pods follow its changes:
+  profileSecret: ""
   # The name of your own service account, for which the platform provides them (IRSA, EKS Pod Identity):
   serviceAccountName: ""
   # Those of the machine, from its metadata service:
@@ -127,6 +129,17 @@ archive:
   # Makes this release a standby: no servers run, and `rail archive standby` fills the volume of the first one.
   standby:
     enabled: false
+  # A CronJob of `rail archive rehearse`, which restores the archive to a volume of its own, checks it, and deletes it.
+  rehearsal:
+    enabled: false
+    # In UTC. The alerts expect a run each day.
+    schedule: "17 3 * * *"
+    # It fails if the restored state is older.
+    maxAge: 5m
+    # Empty: as for the servers.
+    storage:
+      size: ""
+      className: ""
   # Of each archiver's pod, and of the standby's.
   resources:
     requests:
@@ -144,7 +157,19 @@ restore:
   paused: false
   # With `from: archive`: restore the state just before this time, such as "2026-12-24T13:00:00Z". Empty: the end of the archive.
   until: ""
-  # With `from: standby`: promote even if the archive still grows, or another standby was promoted.
+  # Or just before this log position, in quotes, as `rail audit ls --positions` shows it.
+  untilPosition: ""
+  # With `from: archive` or `standby`: end at a gap or at damage, and lose what follows.
+  acceptLoss: false
+  # With either: how long errors of the store are waited out, such as 10m. Empty: the default of `rail`.
+  storeTimeout: ""
+  # With `from: standby`, each waives one guard: the archive still grows; another standby was promoted; a newer cluster continues this
+  # one; the store cannot be reached.
+  ignoreRunning: false
+  ignorePromotion: false
+  ignoreSuccessor: false
+  withoutStore: false
+  # acceptLoss and all of those except ignoreSuccessor.
   force: false
 
 # Outbox relays (`rail outbox run`): a Deployment for each PostgreSQL database.

@@ -94,3 +94,62 @@ tests:
           - { labels: '{alertname="TicketrailStandbyFails", job="d", kind="too_old"}', value: 1 }
           - { labels: '{alertname="TicketrailStandbyFails", job="e", kind="other_cluster"}', value: 1 }
           - { labels: '{alertname="TicketrailStandbyFails", job="f", kind="promoted"}', value: 1 }
+
+  - name: the shop's archive is repaired between two scrapes, the bank's before the first one, and the kitchen's never
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_archive_damage_total{job="shop"}', values: 0 0 1x70 }
+      - { series: 'ticketrail_archive_damage_total{job="bank"}', values: _ 1x71 }
+      - { series: 'ticketrail_archive_problem{job="kitchen", kind="damaged"}', values: 0 1x71 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 0m }
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="TicketrailArchiveDamaged", job="shop"}', value: 1 }
+          - { labels: '{alertname="TicketrailArchiveDamaged", job="bank"}', value: 1 }
+          - { labels: '{alertname="TicketrailArchiveDamaged", job="kitchen"}', value: 1 }
+      - expr: *firing
+        eval_time: 65m
+        exp_samples:
+          - { labels: '{alertname="TicketrailArchiveDamaged", job="kitchen"}', value: 1 }
+
+  - name: rehearsals that pass, fail, have never passed or still run, and a CronJob that is not ours
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_rehearsal_success{instance="passes"}', values: 1x6 }
+      - { series: 'ticketrail_rehearsal_success{instance="fails"}', values: 0x6 }
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="passes", cronjob="a-archive-rehearsal"}', values: 2x6 }
+      - { series: 'kube_cronjob_status_last_successful_time{namespace="passes", cronjob="a-archive-rehearsal"}', values: 3x6 }
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="fails", cronjob="a-archive-rehearsal"}', values: 2x6 }
+      - { series: 'kube_cronjob_status_last_successful_time{namespace="fails", cronjob="a-archive-rehearsal"}', values: 1x6 }
+      - { series: 'kube_cronjob_status_active{namespace="fails", cronjob="a-archive-rehearsal"}', values: 0x6 }
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="never", cronjob="a-archive-rehearsal"}', values: 2x6 }
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="runs", cronjob="a-archive-rehearsal"}', values: 2x6 }
+      - { series: 'kube_cronjob_status_active{namespace="runs", cronjob="a-archive-rehearsal"}', values: 1x6 }
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="fails", cronjob="other"}', values: 2x6 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 4m }
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{alertname="TicketrailRehearsalFailed", instance="fails"}', value: 1 }
+          - { labels: '{alertname="TicketrailRehearsalFailed", namespace="fails", cronjob="a-archive-rehearsal"}', value: 1 }
+          - { labels: '{alertname="TicketrailRehearsalFailed", namespace="never", cronjob="a-archive-rehearsal"}', value: 1 }
+
+  - name: rehearsals that last ran just under 36 hours before the start, one that never ran, and one that is on time
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_rehearsal_timestamp_seconds{instance="late"}', values: -129500x2 }
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="late", cronjob="a-archive-rehearsal"}', values: -129500x2 }
+      - { series: 'kube_cronjob_created{namespace="never", cronjob="a-archive-rehearsal"}', values: -129500x2 }
+      - { series: 'kube_cronjob_created{namespace="on-time", cronjob="a-archive-rehearsal"}', values: -999999x2 }
+      - { series: 'kube_cronjob_status_last_schedule_time{namespace="on-time", cronjob="a-archive-rehearsal"}', values: 0x2 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 1m }
+      - expr: *firing
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="TicketrailRehearsalOverdue", instance="late"}', value: 1 }
+          - { labels: '{alertname="TicketrailRehearsalOverdue", namespace="late", cronjob="a-archive-rehearsal"}', value: 1 }
+          - { labels: '{alertname="TicketrailRehearsalOverdue", namespace="never", cronjob="a-archive-rehearsal"}', value: 1 }

@@ -1,4 +1,4 @@
-# A cluster with two archivers, whose keys are in a Secret.
+# A cluster with two archivers, whose keys are in a Secret, and a nightly rehearsal.
 tls:
   secret: ticketrail-tls
 access:
@@ -15,6 +15,8 @@ archive:
     keep: 30d
     token:
       secret: ticketrail-backup
+  rehearsal:
+    enabled: true
 networkPolicy:
   clients:
     - namespaceSelector:

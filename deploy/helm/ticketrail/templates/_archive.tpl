@@ -1,8 +1,21 @@
-{{/* What the archiver, the standby and the restore job share. */}}
+{{/* What the archiver, the standby, the rehearsal and the restore job share. */}}
 
 {{/* Not empty while the servers, and all that needs them, must not run: during a restore, and in a standby. */}}
 {{- define "ticketrail.isStopped" -}}
 {{- if or (.Values.restore).from ((.Values.archive).standby).enabled }}true{{ end }}
+{{- end }}
+
+{{/* The values under `restore` that become flags of the same name, each with the sources that accept it. */}}
+{{- define "ticketrail.restoreFlags" -}}
+until: [archive]
+untilPosition: [archive]
+acceptLoss: [archive, standby]
+storeTimeout: [archive, standby]
+force: [standby]
+ignoreRunning: [standby]
+ignorePromotion: [standby]
+ignoreSuccessor: [standby]
+withoutStore: [standby]
 {{- end }}
 
 {{/* Refuses values that could not work, or that would be ignored. */}}
@@ -11,7 +24,7 @@
 {{- $restore := .Values.restore | default dict }}
 {{- $from := $restore.from | default "" }}
 {{- $see := printf "See %s#archive-the-log" (include "ticketrail.howTo" .) }}
-{{- if and (or ($archive.archiver).enabled ($archive.standby).enabled (has $from (list "archive" "standby"))) (not $archive.url) }}
+{{- if and (or ($archive.archiver).enabled ($archive.standby).enabled ($archive.rehearsal).enabled (has $from (list "archive" "standby"))) (not $archive.url) }}
 {{- fail (printf "expected the URL of the archive, but the values have no archive.url. %s" $see) }}
 {{- end }}
 {{- if and ($archive.archiver).enabled .Values.access.secret (not $archive.archiver.token.secret) }}
@@ -26,11 +39,16 @@
 {{- if and (eq $from "standby") $restore.paused }}
 {{- fail "expected no restore.paused with `from: standby`: a promoted standby is never paused" }}
 {{- end }}
-{{- if and $restore.until (ne $from "archive") }}
-{{- fail "expected restore.until only with `from: archive`" }}
+{{- range $key, $sources := include "ticketrail.restoreFlags" . | fromYaml }}
+{{- if and (get $restore $key) (not (has $from $sources)) }}
+{{- fail (printf "expected restore.%s only with `from: %s`" $key (join "` or `from: " $sources)) }}
 {{- end }}
-{{- if and $restore.force (ne $from "standby") }}
-{{- fail "expected restore.force only with `from: standby`" }}
+{{- end }}
+{{- if and $restore.until $restore.untilPosition }}
+{{- fail "expected either restore.until or restore.untilPosition" }}
+{{- end }}
+{{- if and $archive.profileSecret (or $archive.secret $archive.instanceCredentials) }}
+{{- fail "expected archive.profileSecret without archive.secret and archive.instanceCredentials, which would override it" }}
 {{- end }}
 {{- if ($archive.standby).enabled }}
 {{- /* Empty without a connection to Kubernetes. */}}
@@ -62,6 +80,9 @@
 {{- $command = append $command "--credentials=instance" }}
 {{- end }}
 {{- $variables := index . 3 }}
+{{- if $archive.profileSecret }}
+{{- $variables = append $variables (dict "name" "AWS_SHARED_CREDENTIALS_FILE" "value" "/run/secrets/bucket/credentials") }}
+{{- end }}
 {{- range $name, $value := $archive.env }}
 {{- $variables = append $variables (dict "name" $name "value" $value) }}
 {{- end -}}
@@ -79,4 +100,22 @@ envFrom:
       name: {{ quote . }}
 {{- end }}
 {{ include "ticketrail.containerSecurity" $top }}
+{{- end }}
+
+{{/* Kubernetes updates a mounted Secret in a running pod, but never its variables. */}}
+{{- define "ticketrail.bucketMount" -}}
+{{- if (.Values.archive).profileSecret }}
+- name: bucket
+  mountPath: /run/secrets/bucket
+  readOnly: true
+{{- end }}
+{{- end }}
+
+{{- define "ticketrail.bucketVolume" -}}
+{{- with (.Values.archive).profileSecret }}
+- name: bucket
+  secret:
+    secretName: {{ quote . }}
+    defaultMode: 0440
+{{- end }}
 {{- end }}

@@ -76,17 +76,19 @@ spec:
           resources:
             {{- toYaml $archive.resources | nindent 12 }}
           {{- if $isArchiver }}
-          {{- with include "ticketrail.clientMounts" $client }}
+          {{- with print (include "ticketrail.clientMounts" $client) (include "ticketrail.bucketMount" $) }}
           volumeMounts:
             {{- trim . | nindent 12 }}
       volumes:
-        {{- include "ticketrail.clientVolumes" $client | trim | nindent 8 }}
+        {{- print (include "ticketrail.clientVolumes" $client) (include "ticketrail.bucketVolume" $) | trim | nindent 8 }}
           {{- end }}
           {{- else }}
           volumeMounts:
             - name: data
               mountPath: /data
+            {{- with include "ticketrail.bucketMount" $ }}{{ trim . | nindent 12 }}{{ end }}
       volumes:
+        {{- with include "ticketrail.bucketVolume" $ }}{{ trim . | nindent 8 }}{{ end }}
         - name: data
           persistentVolumeClaim:
             claimName: data-{{ $name }}-0

@@ -40,8 +40,11 @@ spec:
     spec:
       {{- if has $restore.from (list "archive" "standby") }}
       {{- $flags := list "--data-dir=/data" }}
-      {{- with $restore.until }}{{ $flags = append $flags (printf "--until=%s" .) }}{{ end }}
-      {{- if $restore.force }}{{ $flags = append $flags "--force" }}{{ end }}
+      {{- range $key, $_ := include "ticketrail.restoreFlags" . | fromYaml }}
+      {{- with get $restore $key }}
+      {{- $flags = append $flags (printf "--%s%s" (kebabcase $key) (kindIs "bool" . | ternary "" (printf "=%v" .))) }}
+      {{- end }}
+      {{- end }}
       restartPolicy: Never
       {{- include "ticketrail.archivePod" . | nindent 6 }}
       containers:
@@ -52,7 +55,9 @@ spec:
           volumeMounts:
             - name: data
               mountPath: /data
+            {{- with include "ticketrail.bucketMount" $ }}{{ trim . | nindent 12 }}{{ end }}
       volumes:
+        {{- with include "ticketrail.bucketVolume" $ }}{{ trim . | nindent 8 }}{{ end }}
       {{- else }}
       {{- include "ticketrail.jobPod" . | nindent 6 }}
       containers:
