@@ -102,7 +102,8 @@ pub(super) fn undo_before_step(stage: &Stage<'_>) -> anyhow::Result<()> {
     // Once the saga is forgotten, a resent start brings the step again, as a late worker would have it.
     judge.define(ORDER.0, steps())?;
     until("the saga to be forgotten", || judge.resend(ORDER, &input))?;
-    judge.until_step(ORDER, "pay", "an end", |step| step.state() != State::Live)?;
+    // The inbox refuses the step, and the saga follows its twin. Without an inbox, the step is done.
+    judge.until_step(ORDER, "pay", "an end", |step| matches!(step.state(), State::Done | State::Undone))?;
     driver.stop()?;
     same("handlers that ran", driver.all("began"), Vec::<Value>::new())?;
     judge.step_fails(ORDER, "pay", "STEP_UNDONE").map(drop)

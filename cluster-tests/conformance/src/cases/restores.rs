@@ -9,7 +9,7 @@ use anyhow::Context as _;
 use serde_json::{Value, json};
 use ticketrail_cluster_tests::archive::json as run;
 use ticketrail_cluster_tests::server::{Server, rail};
-use ticketrail_proto::v1::{SagaPhase, SagaStepState as State};
+use ticketrail_proto::v1::SagaStepState as State;
 
 use super::{body, enqueue};
 use crate::driver::Driver;
@@ -21,7 +21,7 @@ use crate::wait::{same, until};
 /// Sagas whose records are written by hand: the id, the state under the plain key, and what becomes of the saga.
 const WRITTEN: [(&str, Option<&str>, &str); 6] = [
     ("done", Some("done"), "running"),
-    ("undoing", Some("undoing"), "undone"),
+    ("undoing", Some("undoing"), "compensating"),
     ("begun", Some("begun"), "unproven"),
     ("failed", Some("failed"), "unproven"),
     ("missing", None, "unproven"),
@@ -84,7 +84,7 @@ pub(super) fn checks(stage: &Stage<'_>) -> anyhow::Result<()> {
     // Nobody serves the undos, so whatever runs here would run for a check.
     let drivers = [cluster.participant(&inbox, &[])?, cluster.worker(json!({"do": "work", "queue": "cash"}))?];
     let written = WRITTEN.map(|(id, _, expected)| (("order", id), expected));
-    for (saga, expected) in written.into_iter().chain([(REFUNDED, "undone"), (PLAIN, "unproven")]) {
+    for (saga, expected) in written.into_iter().chain([(REFUNDED, "compensating"), (PLAIN, "unproven")]) {
         until(&format!("the check of {}", saga.1), || same("the saga", standing(&judge, saga)?, expected))?;
     }
     let shipped = (0..4).map(|_| ship(&judge)).collect::<anyhow::Result<BTreeSet<_>>>()?;
@@ -148,12 +148,8 @@ fn ship(judge: &Judge<'_>) -> anyhow::Result<String> {
     Ok(delivery.saga.and_then(|step| step.saga).context("expected the step of a saga")?.id)
 }
 
-/// `running`, `undone`, or the cause of a halt.
+/// The cause of its halt, or else its phase.
 fn standing(judge: &Judge<'_>, saga: SagaId<'_>) -> anyhow::Result<String> {
     let saga = judge.saga(saga)?;
-    Ok(match saga.phase() {
-        SagaPhase::Running if saga.halted_by.is_empty() => "running".to_owned(),
-        SagaPhase::Compensating | SagaPhase::Compensated => "undone".to_owned(),
-        SagaPhase::Unspecified | SagaPhase::Running | SagaPhase::Completed => saga.halted_by,
-    })
+    Ok(if saga.halted_by.is_empty() { format!("{:?}", saga.phase()).to_lowercase() } else { saga.halted_by })
 }
