@@ -86,6 +86,7 @@ impl Apart {
             | Command::UseFormat(_)
             | Command::AddRaftGroup(_)
             | Command::RecordChange(_)
+            | Command::SetSeal(_)
             | Command::OpenSession(_)
             | Command::CloseSession(_)
             | Command::SetNamespace(_)

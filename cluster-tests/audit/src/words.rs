@@ -61,6 +61,7 @@ pub fn command(command: &Command) -> anyhow::Result<format::Command> {
         Command::AcquireSingleton(_) | Command::RenewSingleton(_) | Command::ReleaseSingleton(_) => {
             format::Command::Singleton
         }
+        Command::SetSeal(_) => bail!("expected no seal: the model of histories does not know them"),
         Command::SkipTime(_) => {
             anyhow::bail!("expected the log of a cluster, but this is that of a test node, which skips time")
         }
@@ -419,6 +420,7 @@ fn refused(record: &RejectionRecord) -> anyhow::Result<Refusal> {
 /// Converts a refusal, by its reason in the API.
 pub fn refusal(rejection: &Rejection) -> Refusal {
     match rejection {
+        Rejection::Sealed(_) => Refusal::new("DRAINING"),
         Rejection::NotInitialized(_) => Refusal::new("NOT_INITIALIZED"),
         Rejection::Invalid(invalid) => {
             Refusal { text: format!("{}: {}", invalid.field, invalid.reason), ..Refusal::new("INVALID") }

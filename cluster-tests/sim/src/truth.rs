@@ -195,6 +195,7 @@ fn name_of(command: &Command) -> &'static str {
         Command::SetBreaker(_) => "set breaker",
         Command::UseFormat(_) => "use format",
         Command::AddRaftGroup(_) => "add raft group",
+        Command::SetSeal(_) => "set seal",
         Command::RecordChange(_) => "record change",
         Command::StartRedrive(_) => "start redrive",
         Command::CancelRedrive(_) => "cancel redrive",

@@ -29,6 +29,7 @@ mod sagas;
 mod secret;
 mod snapshots;
 mod start;
+mod switchover;
 mod topics;
 mod turns;
 mod upgrade;

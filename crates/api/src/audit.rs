@@ -18,7 +18,7 @@ use ticketrail_core::command::{
     TriggerSchedule, Unsubscribe, UpdateQueue,
 };
 use ticketrail_core::query::DeadReason;
-use ticketrail_core::{Answered, Command, limits};
+use ticketrail_core::{Answered, Command, GroupId, limits};
 use ticketrail_node::call::Call;
 use ticketrail_node::{Backup, Handle, MemberChange, Program};
 use ticketrail_proto::v1;
@@ -231,6 +231,10 @@ impl Deed {
             Command::AddRaftGroup(add) => {
                 Some(Self::new("add raft group", String::new(), add.group.to_string(), String::new()))
             }
+            Command::SetSeal(set) if set.group == GroupId::FIRST.0 => {
+                let action = if set.sealed { "seal cluster" } else { "unseal cluster" };
+                Some(Self::new(action, String::new(), String::new(), String::new()))
+            }
             Command::DeleteNamespace(DeleteNamespace { namespace }) => {
                 Some(of_namespace("delete namespace", namespace, String::new()))
             }
@@ -350,6 +354,7 @@ impl Deed {
             | Command::InitCluster(_)
             | Command::UseFormat(_)
             | Command::RecordChange(_)
+            | Command::SetSeal(_)
             | Command::OpenSession(_)
             | Command::CloseSession(_) => None,
         }

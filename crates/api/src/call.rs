@@ -88,9 +88,13 @@ pub(crate) async fn propose_noted(
 
 /// The same, with a request id that has been decoded already.
 pub(crate) async fn submit(handle: &Handle, call: Call) -> Result<Changed, Refusal> {
-    let asked = RefusalLabels::of(&call.command);
+    let (asked, repeat) = (RefusalLabels::of(&call.command), call.repeat);
     let done = handle.call(call).await.map_err(|error| {
-        let refusal = Refusal::from(error);
+        let mut refusal = Refusal::from(error);
+        if repeat && refusal.is_sealed() {
+            // The earlier attempt may have reached the successor.
+            (refusal.code, refusal.reason) = (tonic::Code::DeadlineExceeded, ticketrail_proto::reason::UNKNOWN_OUTCOME);
+        }
         asked.all(handle, &refusal);
         refusal
     })?;

@@ -1,5 +1,7 @@
 //! `ClusterService`: the members of the cluster.
 
+mod seal;
+
 use std::time::Duration;
 
 use ticketrail_core::command::AddRaftGroup;
@@ -92,7 +94,11 @@ impl ClusterService for ClusterApi {
             recovery: recovered.map(recovery),
             raft_groups: raft_groups
                 .iter()
-                .map(|view| v1::RaftGroup { number: view.group.0, leader_id: view.leader.unwrap_or(0) })
+                .map(|view| v1::RaftGroup {
+                    number: view.group.0,
+                    leader_id: view.leader.unwrap_or(0),
+                    sealed: self.handle.is_sealed(view.group),
+                })
                 .collect(),
             entry_format: status.entry_format.unwrap_or(0),
             newest_entry_format: Program::THIS.entry_format,
@@ -232,6 +238,7 @@ impl ClusterService for ClusterApi {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             entry_format: status.entry_format.unwrap_or(0),
             raft_groups: u32::try_from(self.handle.raft_groups().len()).unwrap_or(u32::MAX),
+            sealed: self.handle.is_all_sealed(),
             ..log::page(page)
         }))
     }
@@ -243,6 +250,21 @@ impl ClusterService for ClusterApi {
         let report = log::report(request.into_inner()).map_err(Refusal::from)?;
         self.handle.report_archive(report).map_err(Refusal::from)?;
         Ok(Response::new(v1::ReportArchiveResponse {}))
+    }
+
+    async fn seal_cluster(
+        &self,
+        request: Request<v1::SealClusterRequest>,
+    ) -> Result<Response<v1::SealClusterResponse>, Status> {
+        Ok(Response::new(seal::seal(&self.handle, &Asker::of(&request), request.get_ref()).await?))
+    }
+
+    async fn unseal_cluster(
+        &self,
+        request: Request<v1::UnsealClusterRequest>,
+    ) -> Result<Response<v1::UnsealClusterResponse>, Status> {
+        seal::unseal(&self.handle, &Asker::of(&request), request.get_ref()).await?;
+        Ok(Response::new(v1::UnsealClusterResponse {}))
     }
 
     type BackupStream = Outgoing<v1::BackupResponse>;

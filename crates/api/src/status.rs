@@ -43,6 +43,8 @@ const ELECTION_RETRY: Duration = Duration::from_millis(500);
 /// The retry delay at a node that is stopping. A leader hands over first, so another node can serve at once. Clients wait this
 /// long even before they call that other node.
 const DRAINING_RETRY: Duration = Duration::from_millis(10);
+/// A client may have to ask each node of a sealed cluster before it reaches the successor.
+const SEALED_RETRY: Duration = Duration::from_millis(100);
 
 /// Why a call, or one item of it, was refused. Becomes a `Status` with google.rpc details, or an `ItemError`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -190,6 +192,16 @@ impl Refusal {
     /// The server is stopping.
     pub(crate) fn draining() -> Self {
         Self::from(CallError::Unavailable(Unavailable::Draining))
+    }
+
+    /// The cluster is sealed. Released SDKs take a new reason for an unknown outcome, whereas `DRAINING` sends them to their next address.
+    pub(crate) fn sealed() -> Self {
+        let text = "expected a cluster that accepts changes, but this one is sealed for a switchover";
+        Self::new(Code::Unavailable, reason::DRAINING, text).with("sealed", true).retry_after(SEALED_RETRY)
+    }
+
+    pub(crate) fn is_sealed(&self) -> bool {
+        self.metadata.contains_key("sealed")
     }
 
     /// The request is larger than any request may be.

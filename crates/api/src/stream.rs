@@ -56,7 +56,7 @@ impl Ending {
     /// Whether the refusal of a request ends its stream. It does if another node may accept the request: then the
     /// client should go there.
     fn after(refusal: &Refusal) -> Option<Self> {
-        let elsewhere = [reason::DRAINING, reason::NO_QUORUM].contains(&refusal.reason);
+        let elsewhere = [reason::DRAINING, reason::NO_QUORUM].contains(&refusal.reason) || refusal.is_sealed();
         elsewhere.then(|| Self::failed(refusal.clone()))
     }
 }

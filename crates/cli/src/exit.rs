@@ -390,6 +390,10 @@ fn unavailable(reason: Option<&Reason>, last: &str) -> &'static str {
             "that server is running, but cannot serve without a majority of the cluster: find the unreachable nodes with `rail \
              cluster members`, and bring them back"
         }
+        // The SDK keeps only the reason and the text.
+        Some(Reason::Draining) if last.contains("sealed") => {
+            "name its successor with --address, or call off the switchover with `rail archive hand-over URL --cancel`"
+        }
         Some(Reason::Draining) => "that server is stopping: name another with --address, or try again once it is back",
         Some(Reason::NotInitialized) => {
             "that server is waiting to join a cluster: start the other nodes, or see its log"

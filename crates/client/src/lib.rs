@@ -91,6 +91,7 @@ mod retry;
 mod routes;
 pub mod saga;
 mod schedule;
+mod seal;
 mod send;
 mod session;
 mod settings;
@@ -145,6 +146,7 @@ pub use schedule::{
     Overlap, PutSchedule, RunOutcome, Schedule, ScheduleInfo, SchedulePut, ScheduleRun, ScheduleTarget, ScheduledSaga,
     Triggered,
 };
+pub use seal::ClusterSeal;
 pub use send::{First, SendCall, Sent};
 pub use settings::{OnExhausted, OnExpired, OnGroupFailure, QueueConfig, ShedRule};
 pub use settle::{Settled, Settlement};

@@ -68,6 +68,8 @@ pub struct LogPage {
     pub complete_until: Option<SystemTime>,
     /// When the node asked a majority whether it was current. `None`: the read was stale.
     pub confirmed_at: Option<SystemTime>,
+    /// Whether all Raft groups are sealed for a switchover.
+    pub sealed: bool,
 }
 
 /// What an archiver has last reported to a node.
@@ -110,6 +112,7 @@ impl Admin {
             more: page.more,
             complete_until: wire::maybe_time(page.complete_until),
             confirmed_at: wire::maybe_time(page.confirmed_at),
+            sealed: page.sealed,
         })
     }
 

@@ -7,7 +7,7 @@ use ticketrail_proto::v1;
 
 use crate::{Admin, Error, Reason};
 
-/// The versions of a cluster's members, and its format. A node of 0.1.0 reports neither.
+/// The versions of a cluster's members, its format and its seals. A node of 0.1.0 reports none of these.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct ClusterVersions {
@@ -19,6 +19,8 @@ pub struct ClusterVersions {
     pub pending_format: Option<u32>,
     /// The Raft ids of the members that cannot read the cluster's format, and so replicate nothing until they are upgraded.
     pub outdated: Vec<u64>,
+    /// The numbers of the Raft groups that are [sealed](Admin::seal) for a switchover.
+    pub sealed_raft_groups: Vec<u32>,
 }
 
 impl ClusterVersions {
@@ -31,6 +33,12 @@ impl ClusterVersions {
         Self {
             members: known.map(|member| (member.node_id, member.version.clone())).collect(),
             outdated: outdated.map(|member| member.node_id).collect(),
+            sealed_raft_groups: info
+                .raft_groups
+                .iter()
+                .filter(|group| group.sealed)
+                .map(|group| group.number)
+                .collect(),
             entry_format,
             pending_format: entry_format.filter(|format| *format < newest).and(Some(newest)),
         }

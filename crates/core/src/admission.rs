@@ -192,6 +192,7 @@ impl Cost {
                 | Command::UseFormat(_)
                 | Command::AddRaftGroup(_)
                 | Command::RecordChange(_)
+                | Command::SetSeal(_)
                 | Command::OpenSession(_)
                 | Command::StartRedrive(_)
                 | Command::CancelRedrive(_)

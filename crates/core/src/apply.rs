@@ -66,11 +66,19 @@ fn handle(txn: &mut Txn<'_>, ordinal: u32, request: &Request) -> Result<Reply, E
     let Some(command) = &request.command else {
         return Err(Fault::Newer("a request has no command".into()).into());
     };
-    if let Some(id) = &request.id {
-        let first = if id.session == 0 { request_token::find(txn, id)? } else { outcomes::find(txn, id)? };
-        if let Some(reply) = first {
-            return Ok(reply);
+    let first = match &request.id {
+        Some(id) if id.session == 0 => request_token::find(txn, id),
+        Some(id) => outcomes::find(txn, id),
+        None => Ok(None),
+    };
+    match first {
+        Ok(Some(reply)) => return Ok(reply),
+        // A session that is unknown here may be one of the successor, so its client must not give it up.
+        Ok(None) | Err(Error::Rejected(_)) if txn.header.seal != 0 && !command.passes_seal() => {
+            return Err(Rejection::Sealed(Empty {}).into());
         }
+        Ok(None) => {}
+        Err(error) => return Err(error),
     }
     let answered = match txn.rules {
         Rules::FirstRelease => first_release::run(txn, ordinal, command)?,
@@ -116,6 +124,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Command) -> Result<Answered, Erro
         Command::InitCluster(init) => cluster::init(txn, init),
         Command::UseFormat(command) => cluster::format::run(*command),
         Command::AddRaftGroup(add) => cluster::raft_groups::add(txn, add),
+        Command::SetSeal(command) => Ok(cluster::seal::run(txn, *command)),
         Command::RecordChange(_) => Ok(Answered::ChangeRecorded(Empty {})),
         Command::OpenSession(open) => session::open(txn, *open),
         Command::CloseSession(close) => session::close(txn, *close),
@@ -156,9 +165,12 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Command) -> Result<Answered, Erro
     }
 }
 
-/// When the leader must propose the next `Tick`, on cluster time; `None`: no timer is set.
+/// When the leader must propose the next `Tick`, on cluster time; `None`: no timer is set, or the state is sealed.
 pub fn next_due(view: &dyn View) -> Result<Option<Timestamp>, Fault> {
     let header = Header::read(view)?;
+    if header.seal != 0 {
+        return Ok(None);
+    }
     let (from, to) = keys::space(Tag::Sweep);
     let moves = group_move::next(|from, to| view.scan(from, to, 1), &header)?;
     if moves.is_some() || header.rewinds_timers() || !view.scan(&from, &to, 1)?.is_empty() {

@@ -4,6 +4,7 @@ pub use crate::audit::{AuditNote, NotedChange, RecordChange};
 pub use crate::cluster::InitCluster;
 pub use crate::cluster::format::UseFormat;
 pub use crate::cluster::raft_groups::AddRaftGroup;
+pub use crate::cluster::seal::SetSeal;
 pub use crate::dependency::breaker::ByHand;
 pub use crate::dependency::delete::DeleteDependency;
 pub use crate::dependency::open_and_close::SetBreaker;
@@ -100,6 +101,9 @@ pub enum Command {
     /// Adds a Raft group.
     #[prost(message, tag = "24")]
     AddRaftGroup(AddRaftGroup),
+    /// Seals or unseals a Raft group.
+    #[prost(message, tag = "25")]
+    SetSeal(SetSeal),
     /// Opens or renews a session.
     #[prost(message, tag = "21")]
     OpenSession(OpenSession),
@@ -219,6 +223,7 @@ impl Command {
     pub fn format(&self) -> u32 {
         // The first arm that matches counts, so among the arms for one command the newer features come first.
         let feature = match self {
+            Command::Receive(receive) if receive.answers_checks => Feature::StepChecks,
             Command::Receive(receive) if receive.later_steps_first => Feature::LaterStepsFirst,
             Command::Commit(commit) if commit.says_overdue() => Feature::OverdueWork,
             Command::PutKeyRule(put) if put.pause_for_ms != 0 => Feature::KeyHolds,
@@ -226,6 +231,7 @@ impl Command {
             Command::StartRedrive(StartRedrive { filter: Some(DeadLetterFilter { key: Some(_), .. }), .. }) => {
                 Feature::KeyOperations
             }
+            Command::SetSeal(_) => Feature::Seals,
             Command::SkipTime(_) => Feature::SkipTime,
             Command::PutKeyRule(_) | Command::DeleteKeyRule(_) => Feature::Keys,
             Command::PutSaga(PutSaga { definition: Some(definition), .. }) if definition.has_keys() => Feature::Keys,

@@ -43,6 +43,8 @@ pub enum Effect {
     EventsReady(Box<QueueRef>),
     /// There is more to do: propose another `Tick` at once.
     TickAgain,
+    /// The Raft group was sealed, or unsealed. Followers need this hint, too.
+    Sealed(bool),
     /// This singleton was acquired or released, or its lease was shortened. Followers need this hint, too: callers wait there.
     SingletonChanged(Box<SingletonRef>),
     /// The breaker of a dependency has opened or closed by itself, which the leader logs for people.

@@ -92,7 +92,7 @@ pub struct Request {
     /// The command; `None`: a command of a newer version.
     #[prost(
         oneof = "Command",
-        tags = "10, 11, 12, 13, 14, 15, 20, 21, 22, 23, 24, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 50, 51, 52, 53, 54, 60, 61, 62, 63, 70, 71, 75, 76, 77, 80, 81, 82, 90"
+        tags = "10, 11, 12, 13, 14, 15, 20, 21, 22, 23, 24, 25, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 50, 51, 52, 53, 54, 60, 61, 62, 63, 70, 71, 75, 76, 77, 80, 81, 82, 90"
     )]
     pub command: Option<Command>,
 }
@@ -111,10 +111,14 @@ impl Request {
         hasher.write(&match &request.command {
             // The node reckons other times for a repeat than for the first attempt.
             Some(Command::PutSchedule(put)) => put.as_asked().encode_to_vec(),
-            // A node drops this flag until the upgrade is finalized, which may happen between two attempts.
-            Some(Command::Receive(receive)) if receive.later_steps_first => {
-                Self::anonymous(Command::Receive(Receive { later_steps_first: false, ..receive.clone() }))
-                    .encode_to_vec()
+            // A node drops these flags until the upgrade is finalized, which may happen between two attempts.
+            Some(Command::Receive(receive)) if receive.later_steps_first || receive.answers_checks => {
+                Self::anonymous(Command::Receive(Receive {
+                    later_steps_first: false,
+                    answers_checks: false,
+                    ..receive.clone()
+                }))
+                .encode_to_vec()
             }
             Some(_) | None => request.encode_to_vec(),
         });

@@ -157,6 +157,10 @@ features! {
     LaterStepsFirst = 12,
     /// An extension can say that its work is overdue.
     OverdueWork = 12,
+    /// A Raft group can be sealed for a switchover.
+    Seals = 12,
+    /// A marked saga goes on only on proof, for which it sends checks. Its stuck steps show a new cause of its halt.
+    StepChecks = 12,
 }
 
 impl Feature {

@@ -506,6 +506,8 @@ pub struct Clock {
     pub has_newest_format: bool,
     /// When the cluster was last restored or recovered, in milliseconds since the Unix epoch; 0: never, or below format 11.
     pub restored_ms: u64,
+    /// The number of its seal, as [`sealed_at`](crate::sealed_at) gives it; 0: it is not sealed.
+    pub seal: u64,
 }
 
 impl Clock {
@@ -517,7 +519,8 @@ impl Clock {
     /// The lease clock after one more entry, of `term` and with this stamp.
     pub fn lease_after(&self, term: u64, stamp: Stamp) -> LeaseTime {
         let (cluster_ms, lease_ms, outage_ms) = (self.cluster.0, self.lease.0, self.outage_ms);
-        let mut header = Header { cluster_ms, lease_ms, outage_ms, term: self.term, ..Header::default() };
+        let mut header =
+            Header { cluster_ms, lease_ms, outage_ms, term: self.term, seal: self.seal, ..Header::default() };
         clock::advance(&mut header, term, stamp);
         header.lease_now()
     }

@@ -9,7 +9,7 @@ pub struct RejectionRecord {
     /// The rejection.
     #[prost(
         oneof = "Rejection",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 55, 56, 57, 60, 61, 62, 63"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 55, 56, 57, 60, 61, 62, 63"
     )]
     pub rejection: Option<Rejection>,
 }
@@ -80,6 +80,9 @@ pub enum Rejection {
     /// There is a session with this id already. The node draws another id, so clients never see this.
     #[prost(message, tag = "21")]
     SessionExists(Empty),
+    /// The Raft group is sealed for a switchover.
+    #[prost(message, tag = "22")]
+    Sealed(Empty),
     /// There is no such topic.
     #[prost(message, tag = "30")]
     TopicNotFound(TopicRef),
@@ -252,6 +255,10 @@ pub enum StepObstacle {
     NotStuck = 2,
     /// The step is stuck with the code `RESTORED`, and only a retry or a cancel by force ends that.
     Restored = 3,
+    /// The same, but the earlier cluster has undone its saga, so only a cancel by force ends that.
+    Undone = 4,
+    /// The step is the pivot of a restored saga whose checks are open.
+    Checking = 5,
 }
 
 /// Sagas of a definition that are not finished.
@@ -413,6 +420,7 @@ mod tests {
         let singleton = SingletonRef { namespace: "default".into(), name: "relay".into() };
         for rejection in [
             Rejection::SessionExists(Empty {}),
+            Rejection::Sealed(Empty {}),
             Rejection::RunUnfinished(ScheduleRef::default()),
             Rejection::SagaStepOverdue(SagaStepRef::default()),
             Rejection::SingletonHeld(SingletonHeld { singleton, holder: "ann".into(), epoch: 7, remaining_ms: 9 }),

@@ -11,12 +11,14 @@ mod golden;
 mod keys;
 mod laws;
 mod long_lists;
+mod lost_tail;
 mod partners;
 mod reports;
 mod restore;
 mod retention;
 mod saga_events;
 mod sagas;
+mod seals;
 mod situations;
 
 // What the tests share.

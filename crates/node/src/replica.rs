@@ -334,6 +334,7 @@ pub(crate) fn jobs(
     let stalled_saga_scan = StalledSagaScan {
         led_term: shared.lead.clone(),
         state: shared.state.clone(),
+        hints: shared.hints.clone(),
         queue: shared.queue.clone(),
         last_scan: shared.stalled_sagas.clone(),
         broken: shared.broken.clone(),

@@ -136,7 +136,7 @@ reasons! {
     NOT_LEADER: Unavailable;
     /// There is no leader, or it has lost its quorum.
     NO_QUORUM: Unavailable;
-    /// The node is shutting down.
+    /// The node is shutting down. With the metadata `sealed`, its cluster is sealed for a switchover.
     DRAINING: Unavailable;
     /// The cluster has not been created yet.
     NOT_INITIALIZED: Unavailable;

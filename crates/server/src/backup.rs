@@ -92,6 +92,9 @@ pub struct RestoreOptions {
     pub pause: Option<PauseAll>,
     /// The time from which the new cluster takes its ids, and at which sagas count as overdue. `None`: this machine's clock.
     pub now: Option<SystemTime>,
+    /// Whether the state is sealed, and this restore has taken the seal. It then marks no sagas, and keeps leases and the holders of
+    /// singletons. With `pause`, it is an ordinary restore all the same.
+    pub handed_over: bool,
 }
 
 /// The cluster that a restore has made.
@@ -216,7 +219,8 @@ pub fn restore(
     data_dir: &Path,
     pause: Option<PauseAll>,
 ) -> Result<Restored, BackupError> {
-    let NewCluster { cluster_id, node, .. } = restore_with(dir, files, data_dir, &RestoreOptions { pause, now: None })?;
+    let NewCluster { cluster_id, node, .. } =
+        restore_with(dir, files, data_dir, &RestoreOptions { pause, ..RestoreOptions::default() })?;
     Ok(Restored { cluster_id, node })
 }
 
@@ -264,8 +268,12 @@ pub(crate) fn make_cluster(
         fill(group, state)?;
         // A copy can take minutes, and the earlier cluster may still be running.
         let now = read_clock(options.now);
-        recovery::restore(group, &*new.log, state, pause.clone(), now, &Random::system(), |saga| marked.add(&saga))
-            .map_err(|error| BackupError::Failed(explain(error, now)))
+        let made = if options.handed_over && pause.is_none() {
+            recovery::take_over(group, &*new.log, state, now)
+        } else {
+            recovery::restore(group, &*new.log, state, pause.clone(), now, &Random::system(), |saga| marked.add(&saga))
+        };
+        made.map_err(|error| BackupError::Failed(explain(error, now)))
     };
     restore(GroupId::FIRST, &new.state)?;
     for group in recovery::added_groups(&new.state).map_err(failed)? {

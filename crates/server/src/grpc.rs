@@ -150,7 +150,10 @@ pub(crate) async fn services(
     memory: Memory,
     closing: watch::Receiver<bool>,
 ) -> anyhow::Result<(Services, Health, Grpc)> {
-    let leader: Leader = if config.leader_hints { leader_of(handle.clone()) } else { Arc::new(|| None) };
+    let for_operators: Leader = if config.leader_hints { leader_of(handle.clone()) } else { Arc::new(|| None) };
+    // A hint would draw clients back to a sealed cluster while they look for its successor.
+    let (node, hint) = (handle.clone(), for_operators.clone());
+    let leader: Leader = Arc::new(move || hint().filter(|_| !node.is_all_sealed()));
     let settings = Settings {
         auto_create: config.auto_create,
         max_body_bytes: usize::try_from(config.max_body_bytes.0).unwrap_or(usize::MAX),
@@ -167,15 +170,16 @@ pub(crate) async fn services(
     let transport = transport.with_access(access.clone());
     let mut routes = Routes::builder();
     macro_rules! serve {
-        ($($service:ident: $make:expr;)*) => {
+        ($leader:ident; $($service:ident: $make:expr;)*) => {
             $(routes.add_service(NamesLeader::new(
                 ForClient::new(handle.clone(), access.clone(), move |node| methods::$service::Server::new(($make)(node), OPTIONS)),
-                leader.clone(),
+                $leader.clone(),
             ));)*
         };
     }
     let (queues, singletons, cluster) = (queue.clone(), streams.clone(), streams.clone());
     serve! {
+        leader;
         queue_service: queues;
         topic_service: |node| TopicApi::new(node, settings);
         commit_service: |node| CommitApi::new(node, settings);
@@ -185,6 +189,9 @@ pub(crate) async fn services(
         singleton_service: |node| SingletonApi::new(node, singletons.clone());
         dependency_service: DependencyApi::new;
         admin_service: |node| AdminApi::new(node, about.clone()).with_settings(settings);
+    }
+    serve! {
+        for_operators;
         cluster_service: |node| ClusterApi::new(node, cluster.clone());
     }
     // KEDA sends its token in the request, so this service identifies the caller itself.

@@ -89,7 +89,10 @@ impl Metrics {
         if let Some(running) = phase.running() {
             let status = running.node.status();
             if status.leading {
-                families.extend(self.queues.families(&running.node, status.uptime_ms).await?);
+                // The queues and sagas of a sealed cluster are its successor's. Here they only age, and would raise alerts.
+                if !running.node.is_all_sealed() {
+                    families.extend(self.queues.families(&running.node, status.uptime_ms).await?);
+                }
                 families.extend(members::families(&running.node.cluster()));
             }
             let node = running.node.clone();

@@ -97,6 +97,7 @@ pub(super) fn of_command(command: &Command) -> Vec<Creates> {
         | Command::DeleteDependency(_)
         | Command::SetBreaker(_)
         | Command::RecordChange(_)
+        | Command::SetSeal(_)
         | Command::Expire(_)
         | Command::Tick(_)
         | Command::FireTimers(_)

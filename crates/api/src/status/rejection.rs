@@ -21,6 +21,7 @@ const OUTCOMES_RETRY: Duration = Duration::from_secs(30);
 impl From<&Rejection> for Refusal {
     fn from(rejection: &Rejection) -> Self {
         match rejection {
+            Rejection::Sealed(_) => Refusal::sealed(),
             Rejection::NotInitialized(_) => {
                 let text = "expected an initialized cluster, but it is still bootstrapping; retry shortly";
                 Refusal::new(Code::Unavailable, reason::NOT_INITIALIZED, text).retry_after(ELECTION_RETRY)

@@ -240,7 +240,10 @@ impl Consuming {
         self.credits += reserved;
         match why {
             // The other receive may be in the log. The stream stays open for its messages.
-            CallError::Unavailable(Unavailable::Draining) if !self.receives.is_empty() => {
+            CallError::Unavailable(Unavailable::Draining)
+            | CallError::Rejected(ticketrail_core::Rejection::Sealed(_))
+                if !self.receives.is_empty() =>
+            {
                 self.pause = Some(Box::pin(sleep(PAUSE)));
             }
             // Another node may be able to serve the client.

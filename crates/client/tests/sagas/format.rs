@@ -43,6 +43,8 @@ cluster! {
     advance_clock(AdvanceClockRequest) -> AdvanceClockResponse;
     read_log(ReadLogRequest) -> ReadLogResponse;
     report_archive(ReportArchiveRequest) -> ReportArchiveResponse;
+    seal_cluster(SealClusterRequest) -> SealClusterResponse;
+    unseal_cluster(UnsealClusterRequest) -> UnsealClusterResponse;
 }
 
 fn order(step: Step) -> Definition {

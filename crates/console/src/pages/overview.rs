@@ -275,6 +275,11 @@ fn cluster(look: &Look, seen: &Seen) -> Vec<Need> {
     let down: Vec<_> = cluster.members.iter().filter(|member| !member.alive).collect();
     let full: Vec<_> = cluster.members.iter().filter(|member| member.disk_low).collect();
     let mut needs = Vec::new();
+    let sealed = &seen.reading.versions.sealed_raft_groups;
+    if !sealed.is_empty() {
+        let line = |group: &u32| html! { "Raft group " (group) " accepts no changes" };
+        needs.push(Need::new("bad", html! { "This cluster is sealed for a switchover" }, sealed, line, html! {}));
+    }
     if !down.is_empty() {
         let what = html! {
             (are(down.len(), "node"))

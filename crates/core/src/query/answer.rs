@@ -179,6 +179,7 @@ fn clocks(txn: &Txn<'_>) -> Clock {
         entry_format: header.entry_format(),
         has_newest_format: header.has_newest_format(),
         restored_ms: header.restored_ms,
+        seal: header.seal,
     }
 }
 

@@ -95,6 +95,9 @@ pub(crate) struct Header {
     /// The cluster time of the restored state: the work after it was lost. 0: there was no restore in a format that notes this.
     #[prost(uint64, tag = "29")]
     pub lost_since_ms: u64,
+    /// The number of its [seal](crate::cluster::seal); 0: it is not sealed.
+    #[prost(uint64, tag = "35")]
+    pub seal: u64,
     /// Topics now.
     #[prost(uint64, tag = "40")]
     pub topics: u64,

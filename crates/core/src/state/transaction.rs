@@ -249,7 +249,7 @@ impl<'v> Txn<'v> {
         let dependencies = self.before.dependencies.iter().any(|(name, before)| {
             state(before.as_ref()) != state(self.dependencies.get(name).and_then(Option::as_ref))
         });
-        Ok(queues || dependencies || self.overlay.has_changed()?)
+        Ok(queues || dependencies || self.before.header.seal != self.header.seal || self.overlay.has_changed()?)
     }
 
     /// Whether a long job should stop here, and go on with the next tick.

@@ -9,13 +9,15 @@ use crate::time::{Stamp, Timestamp};
 /// Moves the clocks by an entry of `term` with this stamp.
 ///
 /// The time before the first entry of a term, and an outage that the stamp tells of, advance only cluster time, by any step. The
-/// rest advances both clocks, by at most 10 s. No clock goes back.
+/// rest advances both clocks, by at most 10 s. No clock goes back. A seal stops the lease clock.
 pub(crate) fn advance(header: &mut Header, term: u64, stamp: Stamp) {
     let step = stamp.at.since(Timestamp(header.cluster_ms));
     let stood = if term == header.term { stamp.outage_ms.saturating_sub(header.outage_ms).min(step) } else { step };
     let ran = step.saturating_sub(stood).min(limits::CLOCK_STEP_MS);
     header.cluster_ms = header.cluster_ms.saturating_add(stood).saturating_add(ran);
-    header.lease_ms = header.lease_ms.saturating_add(ran);
+    if header.seal == 0 {
+        header.lease_ms = header.lease_ms.saturating_add(ran);
+    }
     if is_planted(Bug::LeaseClockJumps) && header.term > 0 && term != header.term {
         header.lease_ms = header.lease_ms.saturating_add(step);
     }

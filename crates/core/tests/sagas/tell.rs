@@ -116,6 +116,7 @@ pub(crate) fn command(command: &Command) -> String {
         | Command::UseFormat(_)
         | Command::AddRaftGroup(_)
         | Command::RecordChange(_)
+        | Command::SetSeal(_)
         | Command::OpenSession(_)
         | Command::CloseSession(_)
         | Command::CreateQueue(_)

@@ -264,6 +264,7 @@ impl ScriptRunner {
 
     pub(super) fn say_rejection(&self, rejection: &Rejection) -> String {
         match rejection {
+            Rejection::Sealed(_) => "sealed".into(),
             Rejection::NotInitialized(_) => "the cluster has no secret yet".into(),
             Rejection::Invalid(invalid) => format!("invalid {}: {}", invalid.field, shortened(&invalid.reason)),
             Rejection::QueueNotFound(queue) => format!("no queue {}", named(queue)),

@@ -27,6 +27,16 @@ impl Handle {
         self.groups.archivers.is_new_reader(reader, self.now())
     }
 
+    /// Whether `group` is sealed for a switchover, as far as this node has applied its log.
+    pub fn is_sealed(&self, group: GroupId) -> bool {
+        self.groups.get(group).is_some_and(|shared| shared.hints.seal.is_sealed())
+    }
+
+    /// Whether all Raft groups are.
+    pub fn is_all_sealed(&self) -> bool {
+        self.is_sealed(GroupId::FIRST) && self.raft_groups().into_iter().all(|group| self.is_sealed(group))
+    }
+
     /// Keeps an archiver's report.
     pub fn report_archive(&self, report: ArchiveReport) -> Result<(), CallError> {
         self.may_archive()?;

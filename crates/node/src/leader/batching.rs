@@ -153,6 +153,7 @@ impl Proposer {
                 }
             }
         }
+        self.waiting_receives.end_if_sealed();
         self.waiting_receives.look_again(received);
     }
 

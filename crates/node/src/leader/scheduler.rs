@@ -167,6 +167,14 @@ impl<'s> Term<'s> {
     /// Proposes what is due. Returns how long to sleep. `None`: check again at once.
     fn pass(&mut self) -> Result<Option<Duration>, Fault> {
         let scheduler = self.scheduler;
+        if scheduler.hints.seal.is_sealed() {
+            // Nothing falls due, but cluster time must keep up.
+            let now = scheduler.clock.now();
+            if self.ticks == 0 && now.saturating_duration_since(scheduler.progress.last_proposed()) >= IDLE {
+                self.tick(now);
+            }
+            return Ok(Some(NAP));
+        }
         let told = scheduler.hints.take_timer_hints();
         self.tick_again |= told.tick_again;
         self.due_ms = self.due_ms.into_iter().chain(told.due_ms).min();

@@ -16,6 +16,7 @@ use tokio::time::sleep;
 
 use crate::leader::leadership::{LedTerm, in_each_term};
 use crate::leader::proposal_queue::{PendingRequest, ProposalQueue};
+use crate::raft::apply_hints::ApplyHints;
 use crate::raft::consensus::AppliedState;
 use crate::system::broken::Broken;
 use crate::system::clock::{Clock, Instant};
@@ -76,6 +77,7 @@ impl Drop for ForgottenWithTerm<'_> {
 pub(crate) struct StalledSagaScan {
     pub(crate) led_term: watch::Receiver<Option<LedTerm>>,
     pub(crate) state: Arc<dyn AppliedState>,
+    pub(crate) hints: Arc<ApplyHints>,
     pub(crate) queue: Arc<ProposalQueue>,
     pub(crate) last_scan: Arc<LastScan>,
     pub(crate) broken: Arc<Broken>,
@@ -86,7 +88,8 @@ pub(crate) struct StalledSagaScan {
 impl StalledSagaScan {
     /// Runs until the node stops.
     pub(crate) async fn run(self, stop: watch::Receiver<bool>) {
-        in_each_term(self.led_term.clone(), stop, &self.broken, |_| self.scan_again_and_again()).await;
+        let lead = |_| self.hints.seal.while_unsealed(|| self.scan_again_and_again());
+        in_each_term(self.led_term.clone(), stop, &self.broken, lead).await;
     }
 
     /// Returns only if the state is broken.

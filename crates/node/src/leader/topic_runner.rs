@@ -37,7 +37,9 @@ pub(crate) struct TopicRunner {
 impl TopicRunner {
     /// Runs until the node stops.
     pub(crate) async fn run(self, stop: watch::Receiver<bool>) {
-        in_each_term(self.led_term.clone(), stop, &self.broken, |term| self.lead(term)).await;
+        let task = &self;
+        let lead = |term: LedTerm| task.hints.seal.while_unsealed(move || task.lead(term.clone()));
+        in_each_term(self.led_term.clone(), stop, &self.broken, lead).await;
     }
 
     /// Works until the term ends. It returns only if the state is broken.

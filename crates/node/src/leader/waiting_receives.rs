@@ -271,6 +271,17 @@ impl WaitingReceives {
 
     /// Ends all waiting receives.
     pub(crate) fn refuse_all(&self, why: &Unavailable) {
+        self.end_all(|| RequestOutcome::Unavailable(why.clone()));
+    }
+
+    /// Ends all waiting receives if the group is sealed, so that their workers look for its successor.
+    pub(crate) fn end_if_sealed(&self) {
+        if self.hints.seal.is_sealed() {
+            self.end_all(|| RequestOutcome::Rejected(Rejection::Sealed(Default::default())));
+        }
+    }
+
+    fn end_all(&self, outcome: impl Fn() -> RequestOutcome) {
         let mut inner = self.inner.lock();
         inner.queues.clear();
         inner.strict.clear();
@@ -280,7 +291,7 @@ impl WaitingReceives {
         for waiter in all.into_values() {
             self.hints.remove_waiting_receive();
             // The caller may have gone. Then it needs no answer.
-            let _ = waiter.asked.reply.send(RequestOutcome::Unavailable(why.clone()));
+            let _ = waiter.asked.reply.send(outcome());
         }
     }
 

@@ -101,6 +101,18 @@ pub fn restore(
     Ok(())
 }
 
+/// As [`restore`], for a sealed state that was handed over. It marks no sagas, and keeps leases and the holders of singletons.
+pub fn take_over(
+    group: GroupId,
+    log: &dyn RaftLog,
+    state: &Arc<impl StateStore>,
+    now: Timestamp,
+) -> Result<(), NotRecovered> {
+    let begin = raft::take_over((group, RESTORED), (log, &AnyState::new(state.clone())), now)?;
+    tracing::info!(%group, node = RESTORED, index = begin.index, term = begin.leader.term, "took over from a sealed cluster");
+    Ok(())
+}
+
 /// Makes one Raft group of the new cluster in the empty stores `new`, from the contents of `old`. Each pair is the log and the state.
 /// The group takes its ids from the time `now`.
 ///

@@ -11,6 +11,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::raft::digest::DigestSampler;
 use crate::raft::durations::Stopwatch;
+use crate::raft::seal::SealWatch;
 use crate::raft::singleton_watch::WatchedSingletons;
 use crate::raft::watches::Watches;
 use crate::system::clock::{Instant, monotonic};
@@ -44,6 +45,8 @@ pub(crate) struct ApplyHints {
     pub(crate) digest: DigestSampler,
     /// Kept on leaders and followers.
     pub(crate) watches: Watches,
+    /// Kept on leaders and followers.
+    pub(crate) seal: SealWatch,
     /// Runs on the leader, and keeps its times after the term.
     pub(crate) stopwatch: Stopwatch,
 }
@@ -108,6 +111,7 @@ impl Default for ApplyHints {
             singletons: WatchedSingletons::default(),
             digest: DigestSampler::default(),
             watches: Watches::default(),
+            seal: SealWatch::default(),
             stopwatch: Stopwatch::default(),
         }
     }
@@ -146,6 +150,9 @@ impl ApplyHints {
         for effect in &effects {
             if let Effect::SingletonChanged(name) = effect {
                 self.singletons.wake(name);
+            } else if let Effect::Sealed(sealed) = effect {
+                self.seal.set(*sealed);
+                self.singletons.wake_all();
             }
         }
         self.watches.wake(&effects);
@@ -196,6 +203,7 @@ impl ApplyHints {
                     scheduler = true;
                 }
                 Effect::SingletonChanged(_)
+                | Effect::Sealed(_)
                 | Effect::Acked(..)
                 | Effect::Left { .. }
                 | Effect::SagaChanged(_)

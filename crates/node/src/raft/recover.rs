@@ -166,7 +166,7 @@ pub(crate) fn recover(
 ///
 /// What was leased is given back, singletons have no holder, and lease tokens of the earlier group prove nothing,
 /// because the new group has `secret` in place of the old one. With `pause`, all queues and schedules are paused and frozen.
-/// Ids start at the time `now`. Each saga whose pivot has not begun is marked, and given to `marked`.
+/// Ids start at the time `now`. Each saga whose pivot is not done is marked, and given to `marked`.
 pub(crate) fn restore(
     (group, node): (GroupId, u64),
     (secret, pause): ([u8; 32], Option<Pause>),
@@ -180,6 +180,7 @@ pub(crate) fn restore(
     }
     let pause_all = || pause.as_ref().map_or(Ok(()), |pause| pause_all(pause, state));
     state.commit(&state.read(ticketrail_core::raise_format).map_err(damaged)?, &state.applied())?;
+    unseal(state)?;
     // The steps below can create queues and messages, which must have new ids too.
     start_numbers(now, state)?;
     pause_all()?;
@@ -191,6 +192,34 @@ pub(crate) fn restore(
     // review queue.
     pause_all()?;
     state.commit(&ticketrail_core::replace_secret(secret), &state.applied())?;
+    begin_restored((group, node), (log, state))
+}
+
+/// As [`restore`], for a state that the earlier group has sealed and handed over. Nothing was lost, and that group accepts nothing any
+/// more. So sagas are not marked, and leases and singletons stay with their holders, who may still be at work.
+pub(crate) fn take_over(
+    (group, node): (GroupId, u64),
+    (log, state): (&dyn RaftLog, &AnyState),
+    now: Timestamp,
+) -> Result<LogId, RecoverError> {
+    if state.read(ticketrail_core::sealed_at).map_err(damaged)?.is_none() {
+        return Err(RecoverError::Damaged(format!(
+            "expected a state that was handed over, but Raft group {group} is not sealed"
+        )));
+    }
+    unseal(state)?;
+    start_numbers(now, state)?;
+    begin_restored((group, node), (log, state))
+}
+
+fn unseal(state: &AnyState) -> Result<(), RecoverError> {
+    Ok(state.commit(&state.read(ticketrail_core::unseal).map_err(damaged)?, &state.applied())?)
+}
+
+fn begin_restored(
+    (group, node): (GroupId, u64),
+    (log, state): (&dyn RaftLog, &AnyState),
+) -> Result<LogId, RecoverError> {
     let last = state.applied().last;
     // The member gets its name and its addresses when it leads, as a node does that was a cluster of its own.
     begin((group, node), &Member::default(), (last, last.map_or(0, |last| last.leader.term)), (log, state))

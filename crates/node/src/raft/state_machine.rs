@@ -66,6 +66,7 @@ impl<R: AsyncRuntime> StateMachine<R> {
         broken: Arc<Broken>,
         work: BlockingWork,
     ) -> Result<Self, WorkerError> {
+        hints.seal.load(&store);
         let applier = Applier { store: store.clone(), hints: hints.clone() };
         let worker = Worker::new(work, "apply", move |chunk: Chunk<R>| {
             let result = applier.apply_all(chunk.entries, &log);
@@ -208,6 +209,7 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachine<R> {
         }
         self.store.install(&checkpoint).map_err(io::Error::other)?;
         self.hints.reached();
+        self.hints.seal.load(&self.store);
         self.hints.singletons.wake_all();
         self.hints.watches.wake_all();
         Ok(())

@@ -81,8 +81,19 @@ impl Shared {
         lost.map_or(Ok(()), |lost| Err(CallError::Rejected(lost)))
     }
 
+    /// Refuses a new request while the group is sealed, so that clients which keep trying do not fill the log.
+    pub(crate) fn check_seal(&self, id: Option<&RequestId>, repeat: bool) -> Result<(), CallError> {
+        if self.hints.seal.is_sealed() && self.may_refuse(id, repeat, &[])? {
+            return Err(CallError::Rejected(Rejection::Sealed(Default::default())));
+        }
+        Ok(())
+    }
+
     /// Checks a command before it enters the proposal queue.
     pub(crate) fn admit(&self, command: &Command, id: Option<&RequestId>, repeat: bool) -> Result<Admitted, CallError> {
+        if !command.passes_seal() {
+            self.check_seal(id, repeat)?;
+        }
         let Command::Commit(commit) = command else {
             let starts_runs = matches!(command, Command::PutSchedule(_) | Command::TriggerSchedule(_));
             if self.lacks_room(command, starts_runs) {

@@ -188,6 +188,9 @@ impl Shared {
         receiving: &mut LongPoll,
         deadline: Instant,
     ) -> Attempt<Deliveries> {
+        if let Err(error) = self.check_seal(receiving.call.id.as_ref(), receiving.repeat) {
+            return Attempt::Failed(error);
+        }
         // A holder that has lost its singleton should not wait for messages that `apply` would refuse it.
         let ReceiveCall { receive, id, .. } = &receiving.call;
         if let Err(error) = self.check_fences(&receive.fences, id.as_ref(), receiving.repeat) {
@@ -241,7 +244,7 @@ impl Shared {
                 return Attempt::Elsewhere(Some(leader));
             }
             let mut wait_until = deadline;
-            if receiving.repeat || self.will_be_refused(&receiving.call.receive) {
+            if receiving.repeat || self.hints.seal.is_sealed() || self.will_be_refused(&receiving.call.receive) {
                 // An earlier attempt may have leased messages, and only `apply` knows. So this does not wait for new
                 // ones.
                 self.waiting_receives.propose_now(&ticket);

@@ -35,7 +35,7 @@ impl Shared {
             let now = self.config.clock.now();
             // If an earlier attempt has acquired it, the caller itself is the holder. Then only `apply` has the answer.
             let is_for_apply = repeat || self.has_outcome(id.as_ref());
-            if let Some(held) = held.filter(|_| !is_for_apply) {
+            if let Some(held) = held.filter(|_| !is_for_apply && !self.hints.seal.is_sealed()) {
                 if now >= deadline {
                     return Err(CallError::Rejected(Rejection::SingletonHeld(held)));
                 }

@@ -125,6 +125,8 @@ pub struct NodeStatus {
     pub digest: Option<StateDigest>,
     /// The newest format of log entries that the cluster uses. `None`: the state cannot be read.
     pub entry_format: Option<u32>,
+    /// Whether its applied state is sealed for a switchover.
+    pub sealed: bool,
 }
 
 impl Shared {
@@ -207,6 +209,7 @@ impl Shared {
             snapshots_installed: self.snapshots.installed.load(Ordering::Relaxed),
             digest: self.hints.digest.newest(),
             entry_format: self.state.clock().ok().map(|clock| clock.entry_format),
+            sealed: self.hints.seal.is_sealed(),
         }
     }
 }

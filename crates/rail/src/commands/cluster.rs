@@ -97,6 +97,8 @@ struct ClusterCard {
     versions: BTreeMap<String, Vec<String>>,
     entry_format: Option<u32>,
     pending_format: Option<u32>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    sealed_raft_groups: Vec<u32>,
 }
 
 /// Stands for a version that was not reported.
@@ -139,6 +141,7 @@ impl ClusterCard {
             versions: by_version,
             entry_format: versions.entry_format,
             pending_format: versions.pending_format,
+            sealed_raft_groups: versions.sealed_raft_groups.clone(),
         }
     }
 
@@ -226,6 +229,14 @@ impl Card for ClusterCard {
                 "recovered",
                 format!("{recovered_at}, from the disk of node {node_id} of cluster {from_cluster_id}"),
             ));
+        }
+        match (self.sealed_raft_groups.len(), self.raft_group_leaders.len()) {
+            (0, _) => {}
+            (sealed, all) if sealed < all => {
+                let next = "run `rail archive hand-over` again, with or without --cancel";
+                fields.push(("sealed", format!("{sealed} of {all} Raft groups: {next}")));
+            }
+            _ => fields.push(("sealed", "for a switchover: it accepts no changes".to_owned())),
         }
         fields
     }

@@ -9,6 +9,7 @@ mod dependencies;
 mod empty_values;
 mod files;
 mod find;
+mod hand_over;
 mod keys;
 mod marked_sagas;
 mod namespace_files;

@@ -137,6 +137,9 @@ pub(super) fn families(status: &NodeStatus, groups: &[NodeStatus]) -> Vec<Family
             "1 while this node can read a newer format than the cluster uses: `rail cluster finalize-upgrade` switches to it.",
             status.entry_format.is_some_and(|format| format < Program::THIS.entry_format),
         ),
+        of_groups(groups, "ticketrail_sealed", "1 while the Raft group is sealed for a switchover.", |status| {
+            status.sealed
+        }),
         Family::counter("ticketrail_snapshots_sent", "Snapshots sent to other nodes.", status.snapshots_sent),
         Family::counter("ticketrail_snapshots_installed", "Snapshots installed here.", status.snapshots_installed),
         Family::gauge("ticketrail_disk_low", "1 while the disk is so full that enqueues are refused.", status.disk_low),

@@ -35,6 +35,7 @@ mod saga_events;
 mod sagas;
 mod scaler;
 mod schedules;
+mod seals;
 mod sessions;
 mod singletons;
 mod tls;

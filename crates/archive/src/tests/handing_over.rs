@@ -1,0 +1,17 @@
+//! A seal is either taken by one standby or cancelled.
+
+use super::*;
+use crate::handover::Seal;
+
+#[tokio::test(start_paused = true)]
+async fn the_first_to_decide_a_seal_wins_and_may_repeat_that() {
+    let (archive, seal) = (World::new().archive(), |first, second| Seal::new(vec![(1, first), (2, second)]));
+    for _ in 0..2 {
+        assert!(archive.cancel_seal(7).await.unwrap());
+        assert!(!archive.take_seal(&seal(7, 7), "a").await.unwrap());
+        assert!(!archive.take_seal(&seal(9, 7), "b").await.unwrap(), "it lacks what group 2 did between the seals");
+        assert!(archive.take_seal(&seal(9, 9), "a").await.unwrap());
+        assert!(!archive.cancel_seal(9).await.unwrap());
+        says(&archive.take_seal(&seal(9, 9), "b").await.unwrap_err(), &["another data directory"]);
+    }
+}

@@ -1,0 +1,72 @@
+//! `rail archive hand-over`: its guards, and the ways out of a seal.
+
+use nix::sys::signal::Signal;
+use ticketrail_poll::{DEADLINE, poll};
+
+use crate::background::{Background, counted, path};
+use crate::orders::rail;
+use crate::server::Server;
+
+fn archiver(server: &Server) -> (Background, String) {
+    let url = path(server, "archive").display().to_string();
+    let archiver = Background::rail(server, &["archive", "run", &url, "--every", "20ms"]);
+    archiver.until_it_says("took the base");
+    (archiver, url)
+}
+
+#[test]
+fn a_hand_over_is_called_off_with_or_without_its_store_and_needs_an_archiver() {
+    let server = Server::start(&["--console", "true"]);
+    let (mut archiver, url) = archiver(&server);
+    let hand_over = |url: &str, flags: &[&str]| server.rail(&[&["archive", "hand-over", url], flags].concat());
+    let is_sealed = || rail(&server, "cluster status").ends(0).stdout.contains("sealed");
+    hand_over(&url, &["--cluster-id", "another"]).ends(5);
+    for _ in 0..2 {
+        hand_over(&url, &["--reason", "moving"]).ends(0);
+    }
+    assert!(is_sealed());
+    rail(&server, "msg send orders refused --timeout 3s").ends(6).says("--cancel");
+    let overview = poll(DEADLINE, || {
+        let page =
+            server.command("curl").args(["--silent", "--location", &format!("http://{}/", server.http())]).output()?;
+        Ok(String::from_utf8_lossy(&page.stdout).contains("is sealed").then_some(()))
+    });
+    overview.expect("the console shows the seal");
+    hand_over(&url, &["--cancel"]).ends(0);
+    let audit = rail(&server, "audit ls -A").ends(0).stdout;
+    assert_eq!(["moving", "unseal cluster"].map(|text| audit.matches(text).count()), [1, 1], "{audit}");
+    rail(&server, "msg send orders later --delay 100ms").ends(0);
+    counted(&server, "orders", "ready", 1);
+
+    hand_over(&url, &[]).ends(0);
+    archiver.signal(Signal::SIGTERM);
+    archiver.ends(0);
+    let gone = format!("{url}-gone");
+    hand_over(&gone, &["--cancel"]).ends(4).says("--without-store");
+    assert!(is_sealed());
+    hand_over(&gone, &["--cancel", "--without-store"]).ends(0).says("warning");
+    hand_over(&url, &["--wait", "3s"]).ends(5).says("nothing was sealed");
+    assert!(!is_sealed());
+}
+
+#[test]
+fn only_the_promotion_that_takes_the_seal_marks_no_sagas() {
+    let server = Server::start(&[]);
+    let order =
+        "saga: order\ndeadline: 1h\nsteps: [{ name: pay, queue: pay, undo: void }, { name: ship, queue: ship }]";
+    server.rail_with(&["saga", "apply", "-"], order).ends(0);
+    rail(&server, "saga start order o-1 x").ends(0);
+    let (_archiver, url) = archiver(&server);
+    server.rail(&["archive", "hand-over", &url]).ends(0);
+    for (verb, marked) in [(&["restore"][..], 1), (&["promote", "--yes"], 0)] {
+        let place = tempfile::tempdir().expect("a directory");
+        let data = place.path().join("data").display().to_string();
+        let made = server.rail(&[&["archive"], verb, &[&url, "--data-dir", &data, "-o", "json"]].concat());
+        assert_eq!(made.ends(0).json()["marked_sagas"], marked, "{verb:?}");
+        rail(&Server::start_in(place, &[]), "msg send orders accepted").ends(0);
+    }
+    server.rail(&["archive", "hand-over", &url, "--cancel"]).ends(5).says("was promoted");
+    server.rail(&["archive", "hand-over", &url, "--cancel", "--without-store"]).ends(5);
+    server.rail(&["archive", "hand-over", &url, "--cancel", "--ignore-promotion"]).ends(0);
+    rail(&server, "msg send orders accepted").ends(0);
+}
