@@ -7,13 +7,15 @@ use crate::{Error, Store};
 #[derive(Debug, Clone)]
 pub struct Archive {
     pub(crate) store: Store,
+    /// The folder that it shares with the archives of other clusters.
+    pub(crate) root: Store,
     cluster_id: String,
 }
 
 impl Archive {
     /// The archive of a cluster in `store`, whether it exists or not.
     pub fn of(store: &Store, cluster_id: &str) -> Self {
-        Self { store: store.below(cluster_id), cluster_id: cluster_id.to_owned() }
+        Self { store: store.below(cluster_id), root: store.clone(), cluster_id: cluster_id.to_owned() }
     }
 
     /// The ids of the clusters that have an archive in `store`.

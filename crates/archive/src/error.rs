@@ -43,6 +43,18 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether the store has failed or refused.
+    pub fn is_of_store(&self) -> bool {
+        matches!(self, Self::Store(_) | Self::Denied(_))
+    }
+
+    /// Whether waiting may end this error of the store. Credentials are renewed, but a wrong bucket stays wrong.
+    pub(crate) fn may_pass(&self) -> bool {
+        let text = self.to_string();
+        self.is_of_store()
+            && !["NoSuchBucket", "InvalidBucketName", "NotImplemented"].iter().any(|code| text.contains(code))
+    }
+
     /// Whether a chain cannot be replayed beyond this, however often it is tried.
     pub(crate) fn is_obstacle(&self) -> bool {
         matches!(self, Self::Gap(_) | Self::Damaged(_) | Self::TooNew(_))

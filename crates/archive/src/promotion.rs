@@ -6,9 +6,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::archiver::ticks;
+use crate::handover::Seal;
 use crate::manifest::pretty;
-use crate::replay::{Progress, Replay, Replica};
-use crate::{Archive, Error, Monitor, text};
+use crate::replay::{Cause, End, Progress, Replay, Replica};
+use crate::{Archive, Error, Monitor, Patience, text};
 
 const NAME: &str = "PROMOTED";
 const FORMAT: u32 = 1;
@@ -41,15 +42,42 @@ pub struct Options {
     pub now_ms: u64,
     /// For how long the chains must not grow.
     pub watch: Duration,
-    /// Whether to go on in spite of a cluster that runs, another promotion, a store that fails, or damage. The state then ends
-    /// where the replay has stopped.
-    pub force: bool,
+    /// For how long an error of the store is waited out.
+    pub store_timeout: Duration,
+    /// Whether to skip the watch.
+    pub ignore_running: bool,
+    /// Whether to go on although another data directory was promoted.
+    pub ignore_promotion: bool,
+    /// Whether to go on although another cluster continues this one.
+    pub ignore_successor: bool,
+    /// Whether the state may end at a gap or at damage.
+    pub accept_loss: bool,
+    /// Whether a replica that has a state may be promoted while the store keeps failing.
+    pub without_store: bool,
+    /// Whether that holds even if it knows of chunks that it has not read.
+    pub accept_unread: bool,
 }
 
 impl Options {
-    /// Options with these fields.
+    /// Options with these fields. `force` waives all guards but those against a successor and against unread chunks.
     pub fn new(standby_id: String, now_ms: u64, watch: Duration, force: bool) -> Self {
-        Self { standby_id, now_ms, watch, force }
+        Self {
+            standby_id,
+            now_ms,
+            watch,
+            store_timeout: Patience::LIMIT,
+            ignore_running: force,
+            ignore_promotion: force,
+            ignore_successor: false,
+            accept_loss: force,
+            without_store: force,
+            accept_unread: false,
+        }
+    }
+
+    /// Whether the promotion goes on after this error. A store that has lost the archive is as good as none.
+    fn does_without(&self, error: &Error) -> bool {
+        self.without_store && (error.is_of_store() || matches!(error, Error::NotFound(_)))
     }
 }
 
@@ -59,14 +87,19 @@ impl Archive {
         Ok(self.store.get(NAME).await?.map(|bytes| serde_json::from_slice(&bytes).unwrap_or_default()))
     }
 
+    /// A wrong URL or an unmounted folder must not pass for an archive that has ended.
+    async fn require_chains(&self) -> Result<(), Error> {
+        if self.groups().await?.is_empty() {
+            return Err(Error::NotFound(format!("expected the standby's archive in {self}, but there is none")));
+        }
+        Ok(())
+    }
+
     /// Fails if a chain grows within `time`.
     async fn watch(&self, time: Duration) -> Result<(), Error> {
         let mut before = BTreeMap::new();
         for group in self.groups().await? {
             before.extend(self.chain(group).last_number(None).await?.map(|number| (group, number)));
-        }
-        if before.is_empty() {
-            return Err(Error::NotFound(format!("expected the standby's archive in {self}, but there is none")));
         }
         let mut every = ticks(LOOK);
         let begun = every.tick().await;
@@ -76,7 +109,7 @@ impl Archive {
                 if self.chain(*group).end_of_run(*number).await? > *number {
                     let id = self.cluster_id();
                     return Err(Error::Conflict(format!(
-                        "expected cluster {id} to have stopped, but its archive is still growing"
+                        "expected cluster {id} to have stopped, but its archive is still growing; --ignore-running overrides this"
                     )));
                 }
             }
@@ -87,16 +120,6 @@ impl Archive {
     }
 }
 
-fn require_own(promotion: &Promotion, archive: &Archive, options: &Options) -> Result<(), Error> {
-    if promotion.standby_id == options.standby_id {
-        return Ok(());
-    }
-    let (id, at) = (archive.cluster_id(), text::time(promotion.at_ms));
-    Err(Error::Conflict(format!(
-        "expected no successor of cluster {id}, but another data directory was promoted at {at}"
-    )))
-}
-
 /// Brings `replica` to the end of the archive, and records the promotion there. The caller then makes a cluster of the replica.
 ///
 /// `check` may refuse the state before the promotion is recorded. The same data directory can repeat all this.
@@ -104,50 +127,136 @@ pub async fn promote(
     archive: &Archive,
     replica: &mut impl Replica,
     options: &Options,
-    check: impl FnOnce(&Progress) -> Result<(), Error>,
+    check: impl Fn(&Progress) -> Result<(), Error>,
     monitor: &Monitor,
 ) -> Result<Progress, Error> {
-    let unless_forced = |result: Result<(), Error>| match result {
-        Err(error) if options.force && !matches!(error, Error::Disk(_)) => {
-            monitor.log(&format!("warning: {error}"));
-            Ok(())
-        }
-        result => result,
+    let promoter = Promoter { archive, options, patience: Patience::new(options.store_timeout, monitor) };
+    // An empty directory learns of a rival before it downloads a base.
+    let is_claimed = match promoter.refuse_rivals().await {
+        Err(error) if replica.progress().is_none() => return Err(error),
+        found => found,
     };
-    let stopped = async {
-        match archive.promotion().await? {
-            Some(promotion) => require_own(&promotion, archive, options),
-            None if options.force => Ok(()),
-            None => {
-                monitor.log(&format!("watches the archive for {}", humantime::format_duration(options.watch)));
-                archive.watch(options.watch).await
-            }
-        }
-    };
-    unless_forced(stopped.await)?;
-    let mut replay = Replay::resume(archive, replica).await?;
-    unless_forced(catch_up(&mut replay, monitor).await)?;
+    let mut replay = Replay::resume(archive, replica, &promoter.patience).await?;
+    let ended = async { promoter.reach_end(&mut replay, is_claimed?, &check).await }.await;
     replay.save()?;
-    check(replay.progress())?;
-    let claim = async {
-        let own = Promotion { format: FORMAT, standby_id: options.standby_id.clone(), at_ms: options.now_ms };
-        let found = archive.store.claim(NAME, pretty(&own).into()).await?;
-        require_own(&serde_json::from_slice(&found).unwrap_or_default(), archive, options)
-    };
-    unless_forced(claim.await)?;
-    Ok(replay.progress().clone())
+    match ended {
+        Ok(end) => {
+            let mut progress = replay.progress().ended(end);
+            check(&progress)?;
+            progress.is_recorded = record(archive, options, monitor).await?;
+            Ok(progress)
+        }
+        Err(error) if options.does_without(&error) && (options.accept_unread || replay.progress().unread() == 0) => {
+            check(replay.progress())?;
+            monitor.log(&format!("warning: promotes without the store: {error}"));
+            monitor.log("warning: the archive may hold later work, and the old cluster or a successor may be running");
+            let detail = "the last chunk that was read before the store failed; the archive may hold more";
+            Ok(replay.progress().ended(End::new(Cause::Store, detail)))
+        }
+        Err(error) => Err(error),
+    }
 }
 
-/// Replays to the end, from a newer base if something is in the way.
-async fn catch_up(replay: &mut Replay<'_, impl Replica>, monitor: &Monitor) -> Result<(), Error> {
-    let mut ended = replay.run(None).await;
-    let is_stuck = ended.as_ref().map_or_else(Error::is_obstacle, Option::is_some);
-    if is_stuck && let Some(base) = replay.newer_base().await? {
-        replay.rebase(&base).await?;
-        ended = replay.run(None).await;
+/// Records a promotion in the archive, so that no other one passes. `false`: the store fails, and the options allow that.
+pub async fn record(archive: &Archive, options: &Options, monitor: &Monitor) -> Result<bool, Error> {
+    let own = Promotion { format: FORMAT, standby_id: options.standby_id.clone(), at_ms: options.now_ms };
+    let claim = async || {
+        archive.require_chains().await?;
+        archive.store.claim(NAME, pretty(&own).into()).await
+    };
+    match Patience::new(options.store_timeout, monitor).retry(claim).await {
+        Ok(found) => {
+            let found: Promotion = serde_json::from_slice(&found).unwrap_or_default();
+            let is_allowed = found.standby_id == own.standby_id || options.ignore_promotion;
+            if is_allowed { Ok(true) } else { Err(rival(archive, &found.to_string(), "--ignore-promotion")) }
+        }
+        Err(error) if options.does_without(&error) => {
+            monitor.log(&format!("warning: {error}"));
+            Ok(false)
+        }
+        Err(error) => Err(error),
     }
-    if let Some(gap) = ended? {
-        monitor.log(&format!("warning: {gap}"));
+}
+
+impl std::fmt::Display for Promotion {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "another data directory was promoted at {}", text::time(self.at_ms))
     }
-    Ok(())
+}
+
+fn rival(archive: &Archive, found: &str, flag: &str) -> Error {
+    Error::Conflict(format!(
+        "expected no successor of cluster {}, but {found}; {flag} overrides this",
+        archive.cluster_id()
+    ))
+}
+
+/// The steps of a promotion that need the store.
+struct Promoter<'a> {
+    archive: &'a Archive,
+    options: &'a Options,
+    patience: Patience,
+}
+
+impl Promoter<'_> {
+    /// Refuses another promotion, and a successor. Returns whether this directory's promotion is recorded already.
+    async fn refuse_rivals(&self) -> Result<bool, Error> {
+        let Self { archive, options, patience } = self;
+        patience.retry(async || archive.require_chains().await).await?;
+        let promotion = patience.retry(async || archive.promotion().await).await?;
+        let other = promotion.as_ref().filter(|promotion| promotion.standby_id != options.standby_id);
+        let is_claimed = promotion.is_some() && other.is_none();
+        let successor = match options.ignore_successor {
+            true => None,
+            false => patience.retry(async || archive.successor().await).await?,
+        };
+        let found = match (other, successor) {
+            (None, None) => return Ok(is_claimed),
+            // Whoever overrides a promotion knows of the cluster that it has made.
+            (Some(other), Some(successor)) => format!("{other}, and {successor}"),
+            (None, Some(successor)) => return Err(rival(archive, &successor.to_string(), "--ignore-successor")),
+            (Some(other), None) => other.to_string(),
+        };
+        if !options.ignore_promotion {
+            return Err(rival(archive, &found, "--ignore-promotion"));
+        }
+        patience.monitor.problem("looking for a successor", "promoted", &found);
+        Ok(false)
+    }
+
+    /// Replays all that there is, and makes sure that no more will come.
+    async fn reach_end(
+        &self,
+        replay: &mut Replay<'_, impl Replica>,
+        is_claimed: bool,
+        check: &impl Fn(&Progress) -> Result<(), Error>,
+    ) -> Result<End, Error> {
+        let Self { archive, options, patience } = self;
+        let mut obstacle = replay.catch_up().await?;
+        // An obstacle may hide the entry that has lifted the seal.
+        if let Some(seal) = replay.seals()?.filter(|_| obstacle.is_none()).map(Seal::new) {
+            // A seal that is taken cannot be cancelled, so all that can refuse this state comes first.
+            check(replay.progress())?;
+            replay.save()?;
+            match patience.retry(async || archive.take_seal(&seal, &options.standby_id).await).await {
+                Ok(true) => return Ok(End::new(Cause::Seal, "the seal of a hand-over: nothing is lost")),
+                Ok(false) => patience
+                    .monitor
+                    .log("warning: the hand-over was cancelled or is incomplete, so the cluster may have gone on"),
+                Err(Error::Conflict(_)) if options.ignore_promotion => {}
+                Err(Error::Conflict(text)) => {
+                    return Err(Error::Conflict(format!("{text}; --ignore-promotion overrides this")));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if !is_claimed && !options.ignore_running {
+            patience.monitor.log(&format!("watches the archive for {}", humantime::format_duration(options.watch)));
+            // A store that fails silences a live archiver too, so the watch then begins anew.
+            patience.retry(async || archive.watch(options.watch).await).await?;
+            obstacle = replay.catch_up().await?;
+        }
+        self.refuse_rivals().await?;
+        replay.end_at(obstacle, options.accept_loss)
+    }
 }

@@ -1,12 +1,19 @@
 //! Applies an archive to a replica: a base, and then the chunks after it. Nothing is ever skipped.
 
+mod bases;
+mod end;
+mod targets;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
+use std::time::Duration;
 
 use futures::StreamExt as _;
 use serde::{Deserialize, Serialize};
 
+pub use self::end::{Cause, End, Until};
 use crate::chunk::{Chunk, Entry, EntryId, index_after};
-use crate::{Archive, Base, Error, backup, text};
+use crate::{Archive, Base, Error, Monitor, Patience, Position, text};
 
 /// The most chunks of one chain in a pass. Then the other chains have their turn.
 const PASS: u64 = 256;
@@ -31,9 +38,24 @@ pub trait Replica {
     /// The last entry of a Raft group's state. A group that the base lacks is empty.
     fn applied(&mut self, group: u32) -> Result<Option<EntryId>, Error>;
 
-    /// Applies the entries that follow it, and verifies their checksums first. With `until_ms`, stops before the entry that brings
-    /// cluster time there, and returns whether it has met that entry.
-    fn apply(&mut self, group: u32, entries: &[Entry], until_ms: Option<u64>) -> Result<bool, Error>;
+    /// Applies the entries that follow it, and verifies their checksums first. If it stops among them, returns the time of `until`.
+    fn apply(&mut self, group: u32, entries: &[Entry], until: Until) -> Result<Option<u64>, Error>;
+
+    /// Looks through the entries that follow it for the first purge or deletion of a queue that removes messages at the cluster time
+    /// `at_ms`. Changes nothing. `Continue`: the entries end before that millisecond does.
+    fn find_purge(
+        &mut self,
+        _group: u32,
+        _entries: &[Entry],
+        _at_ms: u64,
+    ) -> Result<ControlFlow<Option<Position>>, Error> {
+        Ok(ControlFlow::Break(None))
+    }
+
+    /// The index of the entry that has sealed a Raft group, if it is sealed.
+    fn sealed_at(&mut self, _group: u32) -> Result<Option<u64>, Error> {
+        Ok(None)
+    }
 
     /// Syncs the states, and then `progress`.
     fn save(&mut self, progress: &Progress) -> Result<(), Error>;
@@ -52,6 +74,30 @@ pub struct Progress {
     /// The same for the base alone.
     base_until_ms: u64,
     cursors: BTreeMap<u32, Cursor>,
+    /// For each Raft group, the highest number that a listing has shown.
+    #[serde(default)]
+    listed: BTreeMap<u32, u64>,
+    /// Why it has ended. `None`: it goes on, or version 0.3.0 has ended it.
+    pub end: Option<End>,
+    /// Whether the archive is known to hold a record of a promotion.
+    #[serde(default)]
+    pub is_recorded: bool,
+}
+
+impl Progress {
+    /// How many chunks are known to exist, and are not replayed.
+    pub fn unread(&self) -> u64 {
+        self.listed.iter().map(|(group, last)| last.saturating_add(1).saturating_sub(self.next(*group))).sum()
+    }
+
+    /// The number of the next chunk of a chain.
+    fn next(&self, group: u32) -> u64 {
+        self.cursors.get(&group).map_or(0, |cursor| cursor.next)
+    }
+
+    pub(crate) fn ended(&self, end: End) -> Self {
+        Self { end: Some(end), is_recorded: false, ..self.clone() }
+    }
 }
 
 /// How far a replay is in one chain.
@@ -77,52 +123,43 @@ pub struct Replay<'a, R> {
     archive: Archive,
     replica: &'a mut R,
     progress: Progress,
-    /// For each Raft group, the highest number that a listing has shown.
-    listed: BTreeMap<u32, u64>,
+    patience: Patience,
     /// The Raft groups that have met the entry at which they are to stop.
     stopped: BTreeSet<u32>,
-}
-
-/// Downloads a base and makes it the replica's state.
-async fn install(archive: &Archive, replica: &mut impl Replica, base: &Base) -> Result<Progress, Error> {
-    let store = archive.bases().below(&base.name);
-    let manifest = backup::read_manifest(&store).await?;
-    replica.begin_base()?;
-    backup::read_files(&store, &manifest, |file, bytes| replica.write(file, bytes)).await?;
-    let cursors = base.groups.iter().filter_map(|group| {
-        let link = group.after.as_ref()?;
-        Some((group.number, Cursor { next: link.number + 1, previous: link.sha256.clone(), until_ms: link.until_ms }))
-    });
-    let progress = Progress {
-        cluster_id: archive.cluster_id().to_owned(),
-        base: base.name.clone(),
-        until_ms: base.until_ms,
-        base_until_ms: base.until_ms,
-        cursors: cursors.collect(),
-    };
-    let last: Vec<_> = base.groups.iter().map(|group| (group.number, group.last)).collect();
-    let installed = replica.install(&last, &progress);
-    installed.map_err(|error| error.reword(|cause| format!("expected to open the base {store}, but {cause}")))?;
-    Ok(progress)
+    /// The purge at which one of them has stopped, in place of its time.
+    purge: Option<Position>,
+    /// What is wrong with each base that could not be installed, by its name.
+    damaged_bases: BTreeMap<String, String>,
 }
 
 impl<'a, R: Replica> Replay<'a, R> {
-    /// Installs `base` in place of whatever the replica has.
+    /// Installs `base` in place of whatever the replica has. This replay waits out no errors.
     pub async fn from_base(archive: &Archive, replica: &'a mut R, base: &Base) -> Result<Self, Error> {
-        let progress = install(archive, replica, base).await?;
-        Ok(Self::at(archive, replica, progress))
+        let patience = Patience::new(Duration::ZERO, &Monitor::new(|_| {}));
+        let progress = bases::install(archive, replica, base, BTreeMap::new(), &patience).await?;
+        Ok(Self::at(archive, replica, progress, &patience))
     }
 
-    /// Goes on where the replica is. If it has nothing yet, installs the base that leads furthest.
-    pub(crate) async fn resume(archive: &Archive, replica: &'a mut R) -> Result<Self, Error> {
-        match replica.progress().cloned() {
-            Some(progress) => Ok(Self::at(archive, replica, progress)),
-            None => Self::from_base(archive, replica, archive.catalog().await?.choose(None, None)?).await,
+    /// Goes on where the replica is. If it has nothing yet, installs the whole base that leads furthest.
+    pub(crate) async fn resume(archive: &Archive, replica: &'a mut R, patience: &Patience) -> Result<Self, Error> {
+        if let Some(progress) = replica.progress().cloned() {
+            return Ok(Self::at(archive, replica, progress, patience));
         }
+        let catalog = patience.retry(async || archive.catalog().await).await?;
+        Self::begin(archive, replica, catalog, Until::End, None, patience).await
     }
 
-    fn at(archive: &Archive, replica: &'a mut R, progress: Progress) -> Self {
-        Self { archive: archive.clone(), replica, progress, listed: BTreeMap::new(), stopped: BTreeSet::new() }
+    fn at(archive: &Archive, replica: &'a mut R, progress: Progress, patience: &Patience) -> Self {
+        let (archive, patience) = (archive.clone(), patience.clone());
+        Self {
+            archive,
+            replica,
+            progress,
+            patience,
+            stopped: BTreeSet::new(),
+            purge: None,
+            damaged_bases: BTreeMap::new(),
+        }
     }
 
     /// How far it is.
@@ -134,38 +171,10 @@ impl<'a, R: Replica> Replay<'a, R> {
         self.replica.save(&self.progress)
     }
 
-    /// The newest base, if it is ahead of the replica. It may lead past an obstacle.
-    pub(crate) async fn newer_base(&self) -> Result<Option<Base>, Error> {
-        let newest = self.archive.read_bases().await?.complete.pop();
-        Ok(newest.filter(|base| base.name != self.progress.base && base.until_ms >= self.progress.until_ms))
-    }
-
-    /// Installs another base. The replica keeps its state until that is complete.
-    pub(crate) async fn rebase(&mut self, base: &Base) -> Result<(), Error> {
-        self.progress = install(&self.archive, &mut *self.replica, base).await?;
-        Ok(())
-    }
-
-    /// Replays each chain to its end, or stops it before the entry that brings its cluster time to `until_ms`.
-    ///
-    /// Without `until_ms`, a chain may end at a gap, which is returned. Any other obstacle before the target is an error.
-    pub async fn run(&mut self, until_ms: Option<u64>) -> Result<Option<Error>, Error> {
-        let obstacle = loop {
-            let Pass { has_more, obstacle } = self.pass(until_ms, true).await?;
-            if !has_more {
-                break obstacle;
-            }
-        };
-        match (obstacle, until_ms) {
-            (Some(gap @ Error::Gap(_)), None) => Ok(Some(gap)),
-            (Some(obstacle), _) => Err(obstacle),
-            (None, Some(until_ms)) if self.progress.until_ms < until_ms => Err(Error::NotFound(format!(
-                "expected the archive to reach {}, but it ends at {}",
-                text::time(until_ms),
-                text::time(self.progress.until_ms)
-            ))),
-            (None, Some(_) | None) => Ok(None),
-        }
+    /// Each Raft group with the index of its seal, if all are sealed.
+    pub(crate) fn seals(&mut self) -> Result<Option<Vec<(u32, u64)>>, Error> {
+        let groups = self.replica.groups()?.into_iter();
+        groups.map(|group| Ok(self.replica.sealed_at(group)?.map(|index| (group, index)))).collect()
     }
 
     /// Replays some chunks of each chain. With `list`, lists the chain to find out whether an absent chunk is a gap or the end.
@@ -173,7 +182,7 @@ impl<'a, R: Replica> Replay<'a, R> {
         let mut pass = Pass::default();
         let mut next = Some(1);
         while let Some(group) = next {
-            let result = self.advance(group, until_ms, list).await;
+            let result = self.advance(group, until_ms.map_or(Until::End, Until::Time), list).await;
             // The first group may have added one just now.
             let groups = self.replica.groups()?;
             let reached = groups.iter().map(|group| self.reached(*group)).min().unwrap_or(0);
@@ -184,8 +193,7 @@ impl<'a, R: Replica> Replay<'a, R> {
                 // It lies beyond the target.
                 Err(_) if until_ms.is_some_and(|until_ms| until_ms <= self.reached(group)) => {}
                 Err(error) if matches!(pass.obstacle, None | Some(Error::Gap(_))) => {
-                    let time = text::time(self.reached(group));
-                    pass.obstacle = Some(error.reword(|text| format!("{text}; the last time before it is {time}")));
+                    pass.obstacle = Some(self.with_last_time(group, error));
                 }
                 Err(_) => {}
             }
@@ -194,24 +202,26 @@ impl<'a, R: Replica> Replay<'a, R> {
         Ok(pass)
     }
 
+    fn with_last_time(&self, group: u32, obstacle: Error) -> Error {
+        obstacle.reword(|cause| format!("{cause}; the last time before it is {}", text::time(self.reached(group))))
+    }
+
     fn reached(&self, group: u32) -> u64 {
         self.progress.cursors.get(&group).map_or(0, |cursor| cursor.until_ms).max(self.progress.base_until_ms)
     }
 
     /// Replays some chunks of one chain, and returns whether more may follow.
-    async fn advance(&mut self, group: u32, until_ms: Option<u64>, list: bool) -> Result<bool, Error> {
+    async fn advance(&mut self, group: u32, until: Until, list: bool) -> Result<bool, Error> {
         if self.stopped.contains(&group) {
             return Ok(false);
         }
         let chain = self.archive.chain(group);
         let first = self.progress.cursors.entry(group).or_default().next;
-        if list
-            && self.listed.get(&group).is_none_or(|listed| *listed < first)
-            && let Some(last) = chain.last_number(first.checked_sub(1)).await?
-        {
-            self.listed.insert(group, last);
+        let lists_now = list && self.progress.listed.get(&group).is_none_or(|listed| *listed < first);
+        if lists_now && let Some(last) = chain.last_number(first.checked_sub(1)).await? {
+            self.progress.listed.insert(group, last);
         }
-        let listed = self.listed.get(&group).map_or(0, |last| last.saturating_add(1));
+        let listed = self.progress.listed.get(&group).map_or(0, |last| last.saturating_add(1));
         let mut ahead = chain.fetch_ahead(first..listed.min(first + PASS));
         for number in first..first + PASS {
             let found = match ahead.next().await.flatten() {
@@ -219,22 +229,25 @@ impl<'a, R: Replica> Replay<'a, R> {
                 None => chain.read(number).await?,
             };
             let Some((chunk, hash)) = found else {
-                return if number < listed { Err(chain.missing(number)) } else { Ok(false) };
+                // An earlier listing does not show what lies behind a newer hole.
+                return if number < listed { Err(chain.missing(number)) } else { Ok(list && !lists_now) };
             };
-            let has_stopped = self.apply(&chain.url(number), &chunk, until_ms)?;
-            let cursor = self.progress.cursors.entry(group).or_default();
-            if has_stopped {
-                cursor.until_ms = until_ms.unwrap_or(0);
+            if let Some(at_ms) = self.apply(&chain.url(number), &chunk, until)? {
+                if until == Until::Time(at_ms) {
+                    self.go_on_to_purge(chunk, at_ms).await?;
+                }
+                self.progress.cursors.entry(group).or_default().until_ms = at_ms;
                 self.stopped.insert(group);
                 return Ok(false);
             }
-            *cursor = Cursor { next: number + 1, previous: hash, until_ms: chunk.header.until_ms };
+            let cursor = Cursor { next: number + 1, previous: hash, until_ms: chunk.header.until_ms };
+            self.progress.cursors.insert(group, cursor);
         }
         Ok(true)
     }
 
     /// Applies what the replica lacks of a chunk.
-    fn apply(&mut self, shown: &str, Chunk { header, entries }: &Chunk, until_ms: Option<u64>) -> Result<bool, Error> {
+    fn apply(&mut self, shown: &str, Chunk { header, entries }: &Chunk, until: Until) -> Result<Option<u64>, Error> {
         let group = header.group;
         if header.is_gap {
             return Err(Error::Gap(format!(
@@ -254,7 +267,7 @@ impl<'a, R: Replica> Replay<'a, R> {
             return Err(Error::damaged(shown, format!("it has {found}, and the state has {applied}")));
         }
         let version = &header.version;
-        let applied = self.replica.apply(group, new, until_ms);
+        let applied = self.replica.apply(group, new, until);
         applied.map_err(|error| {
             error.reword(|cause| format!("expected to replay {shown}, from version {version}, but {cause}"))
         })

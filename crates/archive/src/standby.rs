@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::archiver::ticks;
 use crate::replay::{Pass, Replay, Replica};
-use crate::{Archive, Error, Monitor, Store, text};
+use crate::{Archive, Error, Monitor, Patience, Store, patience, text};
 
 /// The kinds of problem that a standby reports.
 pub const PROBLEMS: [&str; 6] = ["store", "gap", "damaged", "too_old", "other_cluster", "promoted"];
@@ -18,7 +18,7 @@ const LIST_ROUNDS: u64 = 30;
 const SAVE_ROUNDS: u64 = 60;
 /// How often it looks for a newer base while a gap or damage stops it. Each look reads all bases.
 const STUCK_ROUNDS: u64 = 5;
-/// How long it waits before it downloads a base again that it could not install.
+/// How often it downloads a base again that it could not install.
 const BASE_ROUNDS: u64 = 600;
 
 const REPLAYING: &str = "replaying";
@@ -52,11 +52,41 @@ pub async fn run(
     replica: &mut impl Replica,
     monitor: &Monitor,
 ) -> Result<Infallible, Error> {
-    let archive = begin(store, id, replica, monitor).await?;
-    let mut replay = Replay::resume(&archive, replica).await?;
+    run_until(store, id, replica, monitor, std::future::pending()).await
+}
+
+/// As [`run`], until `stop` is ready. It then saves all that it has replayed.
+pub async fn run_until<T>(
+    store: &Store,
+    id: Option<&str>,
+    replica: &mut impl Replica,
+    monitor: &Monitor,
+    stop: impl Future<Output = T>,
+) -> Result<T, Error> {
+    let (mut stop, patience) = (std::pin::pin!(stop), Patience::new(Patience::LIMIT, monitor));
+    let archive = tokio::select! {
+        biased;
+        stopped = &mut stop => return Ok(stopped),
+        begun = begin(store, id, replica, &patience) => begun?,
+    };
+    let mut replay = Replay::resume(&archive, replica, &patience).await?;
     monitor.log(&format!("follows cluster {} in {store}", archive.cluster_id()));
-    // The base that has failed last, and the round.
-    let mut failed: Option<(String, u64)> = None;
+    let stopped = tokio::select! {
+        biased;
+        stopped = stop => stopped,
+        Err(error) = follow(&archive, &mut replay, monitor) => return Err(error),
+    };
+    replay.save()?;
+    monitor.log(&format!("saved its state, until {}", text::time(replay.progress().until_ms)));
+    Ok(stopped)
+}
+
+async fn follow(
+    archive: &Archive,
+    replay: &mut Replay<'_, impl Replica>,
+    monitor: &Monitor,
+) -> Result<Infallible, Error> {
+    let mut saved = replay.progress().clone();
     let (mut every, mut listed_ms, mut round, mut is_stuck) = (ticks(ROUND), None, 0, false);
     loop {
         monitor.update(|health| health.until_ms = Some(replay.progress().until_ms));
@@ -73,31 +103,31 @@ pub async fn run(
             }
             Err(error) => Err(error),
         };
+        // While the store fails, this state may be the only copy.
+        let is_due = round % SAVE_ROUNDS == 0 || outcome.as_ref().is_err_and(Error::is_of_store);
         match outcome {
-            Ok(()) => monitor.fine(REPLAYING),
+            Ok(()) => [REPLAYING, patience::TASK].into_iter().for_each(|task| monitor.fine(task)),
             Err(error @ Error::Disk(_)) => return Err(error),
             Err(error) => monitor.problem(REPLAYING, kind(&error), &error),
         }
-        let has_failed = |name: &str| failed.as_ref().is_some_and(|(old, at)| old == name && round < at + BASE_ROUNDS);
+        if is_due && *replay.progress() != saved {
+            replay.save()?;
+            saved = replay.progress().clone();
+        }
+        if round % BASE_ROUNDS == 0 {
+            replay.forget_damaged_bases();
+        }
         if is_stuck
             && round % STUCK_ROUNDS == 0
-            && let Some(base) = replay.newer_base().await.ok().flatten().filter(|base| !has_failed(&base.name))
+            && let Err(error) = replay.rebase().await
+            && !error.is_obstacle()
         {
-            match replay.rebase(&base).await {
-                Ok(()) => monitor.log(&format!("installed the base {}", base.name)),
-                Err(error) => {
-                    monitor.log(&format!("warning: {error}"));
-                    failed = error.is_obstacle().then_some((base.name, round)).or(failed);
-                }
-            }
-        }
-        if round % SAVE_ROUNDS == 0 {
-            replay.save()?;
+            monitor.log(&format!("warning: {error}"));
         }
         if list {
             let until_ms = replay.progress().until_ms;
             let is_still = listed_ms.replace(until_ms) == Some(until_ms);
-            look_around(store, &archive, is_still.then_some(until_ms), monitor).await;
+            look_around(archive, is_still, monitor).await;
         }
         round += 1;
     }
@@ -108,14 +138,14 @@ async fn begin(
     store: &Store,
     id: Option<&str>,
     replica: &mut impl Replica,
-    monitor: &Monitor,
+    patience: &Patience,
 ) -> Result<Archive, Error> {
-    let (mut every, mut has_waited) = (ticks(ROUND), false);
+    let (monitor, mut every, mut has_waited) = (&patience.monitor, ticks(ROUND), false);
     loop {
         every.tick().await;
         let begun = async {
             let archive = archive_of(store, id, replica).await?;
-            Replay::resume(&archive, replica).await?;
+            Replay::resume(&archive, replica, patience).await?;
             Ok::<_, Error>(archive)
         };
         match begun.await {
@@ -126,31 +156,27 @@ async fn begin(
                     monitor.log(&format!("waits for the first base: {error}"));
                 }
             }
-            Err(error @ (Error::Store(_) | Error::Denied(_))) if has_waited => {
-                monitor.problem(REPLAYING, "store", &error)
-            }
+            // A wrong key or bucket is a mistake that the operator wants to see at once.
+            Err(error) if !has_waited && !store.is_outage(&error) => return Err(error),
+            Err(error) if error.is_of_store() => monitor.problem(REPLAYING, "store", &error),
             Err(error) => return Err(error),
         }
         has_waited = true;
     }
 }
 
-/// Reports that the cluster has a successor. `still_ms`: the time at which its archive has stopped growing.
-async fn look_around(store: &Store, archive: &Archive, still_ms: Option<u64>, monitor: &Monitor) {
+/// Reports that the cluster has a successor. `is_still`: whether its archive has stopped growing.
+async fn look_around(archive: &Archive, is_still: bool, monitor: &Monitor) {
     const TASK: &str = "looking for a successor";
     let look = async {
         if let Some(promotion) = archive.promotion().await? {
             let text = format!("a standby of this cluster was promoted at {}", text::time(promotion.at_ms));
             return Ok(Some(("promoted", text)));
         }
-        let Some(still_ms) = still_ms else { return Ok(None) };
-        for id in Archive::clusters(store).await?.iter().filter(|id| *id != archive.cluster_id()) {
-            if Archive::of(store, id).last_time().await? > still_ms {
-                let text = format!(
-                    "this cluster's archive has stopped, and that of {id} is newer: follow it in a new data directory"
-                );
-                return Ok(Some(("other_cluster", text)));
-            }
+        if is_still && let Some(successor) = archive.successor().await? {
+            let text =
+                format!("this cluster's archive has stopped, and {successor}: follow it in a new data directory");
+            return Ok(Some(("other_cluster", text)));
         }
         Ok::<_, Error>(None)
     };

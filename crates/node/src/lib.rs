@@ -44,7 +44,7 @@ pub use peer::handshake::{prove, proven};
 pub use peer::members::{ClusterView, Member, MemberView, Members, RaftGroupView};
 pub use peer::program::Program;
 pub use peer::secret::{Secret, SecretError};
-pub use raft::archived::{NotApplied, apply_archived};
+pub use raft::archived::{NotApplied, apply_archived, apply_archived_before, find_purge};
 pub use raft::consensus::Role;
 pub use raft::digest::StateDigest;
 pub use raft::durations::Durations;

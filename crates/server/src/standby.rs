@@ -14,23 +14,30 @@ mod states;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, BufRead as _};
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use ticketrail_archive::backup::FileWriter;
-use ticketrail_archive::replay::{Progress, Replica};
-use ticketrail_archive::{Entry, EntryId, Error, promotion};
-use ticketrail_core::answer;
+use ticketrail_archive::replay::{Progress, Replica, Until};
+use ticketrail_archive::{Entry, EntryId, Error, Position, promotion};
+use ticketrail_core::{answer, limits};
+use ticketrail_node::recovery;
 use ticketrail_storage::dir::DataDir;
 use ticketrail_storage::state::StateStore as _;
 
 use self::marker::Marker;
 use self::states::{States, failed};
 use crate::backup::{self, BackupError, MARKED_SAGAS, NewCluster, RestoreOptions};
+use crate::recover::{UNGUARDED, read_clock};
 
 /// The directory in a data directory.
 const DIR: &str = "standby";
 const INCOMING: &str = "incoming";
+const IDENTITY: &str = "IDENTITY";
+
+const _: () = assert!(ticketrail_archive::RECOVERY_STEP == limits::RECOVERY_STEP);
 
 /// What a data directory is opened for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +62,10 @@ pub struct Finished {
     pub queues: u64,
     /// How many unfinished messages it has.
     pub messages: u64,
+    /// The random id of its data directory.
+    pub standby_id: String,
+    /// How old its state was when the replay ended. `None`: version 0.3.0 has promoted it.
+    pub age: Option<Duration>,
 }
 
 /// A data directory that is locked for a replay.
@@ -65,6 +76,10 @@ pub struct Standby {
     incoming: FileWriter,
     dir: PathBuf,
     live: DataDir,
+}
+
+fn age(progress: &Progress, finished_ms: Option<u64>) -> Option<Duration> {
+    finished_ms.map(|ms| Duration::from_millis(ms.saturating_sub(progress.until_ms)))
 }
 
 fn disk<'a>(action: &'static str, path: &'a Path) -> impl Fn(io::Error) -> Error + 'a {
@@ -138,14 +153,15 @@ impl Standby {
     /// The result of a promotion of this directory, if there was one. Finishes what a crash has left undone. Blocks.
     pub fn promoted(data_dir: &Path) -> Result<Option<Finished>, Error> {
         let dir = data_dir.join(DIR);
-        let Some(Marker { progress: Some(progress), counts: Some((queues, messages)), .. }) = Marker::read(&dir)?
+        let Some(Marker { progress: Some(progress), counts: Some((queues, messages)), id, finished_ms, .. }) =
+            Marker::read(&dir)?
         else {
             return Ok(None);
         };
         let identity = match DataDir::open(data_dir) {
             Ok(live) => live.identity(),
             // Its node may be running by now.
-            Err(error) => match ticketrail_storage::Identity::read(&data_dir.join("IDENTITY")) {
+            Err(error) => match ticketrail_storage::Identity::read(&data_dir.join(IDENTITY)) {
                 Ok(Some(identity)) => Some(identity),
                 Ok(None) | Err(_) => return Err(BackupError::from(error).into()),
             },
@@ -157,7 +173,24 @@ impl Standby {
         let marked_sagas =
             list.map_or(0, |list| io::BufReader::new(list).split(b'\n').map_while(Result::ok).count() as u64);
         let cluster = NewCluster { cluster_id: identity.cluster.to_string(), node: identity.node, marked_sagas };
-        Ok(Some(Finished { cluster, progress, queues, messages }))
+        Ok(Some(Finished { cluster, age: age(&progress, finished_ms), progress, queues, messages, standby_id: id }))
+    }
+
+    /// Whether a directory holds a node or a replay.
+    pub fn is_occupied(data_dir: &Path) -> bool {
+        [IDENTITY, DIR].iter().any(|name| data_dir.join(name).exists())
+    }
+
+    /// Opens the log and the states of a finished replay as its node would, and reads all queues. Blocks.
+    pub fn reopen(data_dir: &Path) -> Result<(), Error> {
+        let store = DataDir::open(data_dir).and_then(|dir| dir.open_store(UNGUARDED)).map_err(failed)?;
+        let mut states = vec![store.state.clone()];
+        for group in recovery::added_groups(&store.state).map_err(failed)? {
+            states.push(store.states.open(group).map_err(failed)?);
+        }
+        backup::count(states.into_iter(), |state, query| state.read(|view| answer(view, query))).map_err(failed)?;
+        drop(store.close());
+        Ok(())
     }
 
     /// The random id of this directory.
@@ -188,6 +221,7 @@ impl Standby {
         let (queues, messages) =
             backup::count(all.values(), |state, query| state.read(|view| answer(view, query))).map_err(failed)?;
         self.marker.counts = Some((queues, messages));
+        self.marker.finished_ms = Some(read_clock(options.now).0);
         self.save(progress)?;
         let Self { states, marker, dir, live, incoming: _ } = self;
         let cluster = backup::make_cluster(live, options, |group, new| {
@@ -199,7 +233,8 @@ impl Standby {
             Purpose::Restore => fs::remove_dir_all(&dir).map_err(disk("remove", &dir))?,
             Purpose::Standby => clear(&dir, None)?,
         }
-        Ok(Finished { cluster, progress: progress.clone(), queues, messages })
+        let age = age(progress, marker.finished_ms);
+        Ok(Finished { cluster, progress: progress.clone(), queues, messages, standby_id: marker.id, age })
     }
 }
 
@@ -241,8 +276,21 @@ impl Replica for Standby {
         self.states()?.applied(group)
     }
 
-    fn apply(&mut self, group: u32, entries: &[Entry], until_ms: Option<u64>) -> Result<bool, Error> {
-        self.states()?.apply(group, entries, until_ms)
+    fn apply(&mut self, group: u32, entries: &[Entry], until: Until) -> Result<Option<u64>, Error> {
+        self.states()?.apply(group, entries, until)
+    }
+
+    fn find_purge(
+        &mut self,
+        group: u32,
+        entries: &[Entry],
+        at_ms: u64,
+    ) -> Result<ControlFlow<Option<Position>>, Error> {
+        self.states()?.find_purge(group, entries, at_ms)
+    }
+
+    fn sealed_at(&mut self, group: u32) -> Result<Option<u64>, Error> {
+        self.states()?.get(group)?.read(ticketrail_core::sealed_at).map_err(failed)
     }
 
     fn save(&mut self, progress: &Progress) -> Result<(), Error> {

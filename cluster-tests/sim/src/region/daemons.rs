@@ -121,7 +121,9 @@ impl Daemons {
         while !self.run_for_a_while(&mut rng, standby::run(&store, None, &mut replica, &monitor)).await {}
         let promoted = async {
             let archive = standby::archive_of(&store, None, &replica).await?;
-            let options = promotion::Options::new(STANDBY.to_owned(), self.judge.now_ms(), WATCH, false);
+            let mut options = promotion::Options::new(STANDBY.to_owned(), self.judge.now_ms(), WATCH, false);
+            // The region may be lost between a gap and its base.
+            options.accept_loss = true;
             let until_ms = promotion::promote(&archive, &mut replica, &options, |_| Ok(()), &monitor).await?.until_ms;
             if until_ms < self.archived_ms() {
                 self.judge.breach(format!(

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ticketrail_archive::replay::{Progress, Replica};
+use ticketrail_archive::replay::{Progress, Replica, Until};
 use ticketrail_archive::{Entry, EntryId, Error};
 use ticketrail_audit::replay::clock;
 use ticketrail_core::{GroupId, Timestamp};
@@ -134,13 +134,13 @@ impl Replica for Replayed {
         Ok(self.states.of(group).applied().last.map(|id| EntryId::new(id.leader.term, id.leader.node, id.index)))
     }
 
-    fn apply(&mut self, group: u32, entries: &[Entry], until_ms: Option<u64>) -> Result<bool, Error> {
+    fn apply(&mut self, group: u32, entries: &[Entry], until: Until) -> Result<Option<u64>, Error> {
         let records: Vec<_> = entries.iter().map(record).collect();
-        let applied = apply_archived(&self.states.of(group), &records, until_ms.map(Timestamp));
+        let applied = apply_archived(&self.states.of(group), &records, until.time_ms().map(Timestamp));
         // No object is damaged here.
         let has_stopped =
             applied.inspect_err(|error| self.judge.breach(format!("a replay has failed: {error}"))).map_err(damaged)?;
-        self.compare().map(|()| has_stopped)
+        self.compare().map(|()| until.time_ms().filter(|_| has_stopped))
     }
 
     fn save(&mut self, progress: &Progress) -> Result<(), Error> {

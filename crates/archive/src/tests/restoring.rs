@@ -6,7 +6,7 @@ use crate::{standby, text};
 
 impl World {
     /// Lets work happen that no archiver will see.
-    async fn lose_entries(&self) {
+    pub(super) async fn lose_entries(&self) {
         self.work(2).await;
         self.cluster.purge(&[0, 1]);
     }

@@ -2,10 +2,13 @@
 //!
 //! As in `replay`, the entries up to a checksum are evaluated in memory, and committed only if it is met.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use ticketrail_core::{Answer, Query, Timestamp, View, WriteSet, answer, state_checksum};
-use ticketrail_storage::log::LogRecord;
+use ticketrail_core::{
+    Answer, Answered, Entry, LogPosition, Outcome, Query, Timestamp, View, WriteSet, answer, state_checksum,
+};
+use ticketrail_storage::log::{LogRecord, Payload};
 use ticketrail_storage::state::{AnyState, Applied, StateStore};
 
 use super::codec;
@@ -25,7 +28,20 @@ pub enum NotApplied {
     /// The state cannot be read or written.
     #[error("{0}")]
     State(String),
+    /// The entry has no request with that number.
+    #[error("{0}")]
+    NoRequest(String),
 }
+
+/// Where to stop.
+#[derive(Clone, Copy)]
+enum Stop {
+    Time(Timestamp),
+    Request { index: u64, ordinal: u32 },
+}
+
+/// What to commit of a stretch, and the cluster time of the entry at which it stops.
+type Commits = (Vec<(WriteSet, Applied)>, Option<Timestamp>);
 
 /// Applies `entries`, which follow the last one of `state` and end at a checksum. With `until`, stops before the entry that brings
 /// cluster time there, and returns whether it has met that entry. Blocks.
@@ -34,21 +50,92 @@ pub fn apply_archived(
     entries: &[(LogRecord, Option<u64>)],
     until: Option<Timestamp>,
 ) -> Result<bool, NotApplied> {
-    apply(&AnyState::new(state.clone()), entries, until)
+    Ok(apply(&AnyState::new(state.clone()), entries, until.map(Stop::Time))?.is_some())
 }
 
-fn apply(state: &AnyState, entries: &[(LogRecord, Option<u64>)], until: Option<Timestamp>) -> Result<bool, NotApplied> {
+/// As [`apply_archived`], but stops before the request `ordinal` of the entry `index`, and returns that entry's cluster time if it has
+/// met it. The state may then hold a part of an entry, so no other can follow.
+pub fn apply_archived_before(
+    state: &Arc<impl StateStore>,
+    entries: &[(LogRecord, Option<u64>)],
+    (index, ordinal): (u64, u32),
+) -> Result<Option<Timestamp>, NotApplied> {
+    apply(&AnyState::new(state.clone()), entries, Some(Stop::Request { index, ordinal }))
+}
+
+/// The index and the ordinal of the first purge or deletion of a queue that removes messages, in the `entries` that follow `view`, up to
+/// the cluster time `at`. `Continue`: none of them is later than that.
+pub fn find_purge(
+    view: &dyn View,
+    entries: &[(LogRecord, Option<u64>)],
+    at: Timestamp,
+) -> Result<ControlFlow<Option<(u64, u32)>>, NotApplied> {
+    let mut overlay = Overlay::new(view);
+    for (record, _) in entries {
+        let Some(entry) = commands(record) else { continue };
+        let Outcome { writes, replies, .. } = run(&overlay, record, &entry)?;
+        overlay.add(&writes);
+        if cluster_time(&overlay)? > at {
+            return Ok(ControlFlow::Break(None));
+        }
+        for reply in replies.iter().flatten().filter(|reply| !reply.replayed) {
+            if let Some(Answered::QueuePurged(removed) | Answered::QueueDeleted(removed)) = &reply.answered
+                && removed.count > 0
+            {
+                return Ok(ControlFlow::Break(Some((reply.index, reply.ordinal))));
+            }
+        }
+    }
+    Ok(ControlFlow::Continue(()))
+}
+
+/// `None`: it is one of Raft's own entries, or unreadable, which `evaluate` reports.
+fn commands(record: &LogRecord) -> Option<Entry> {
+    let Payload::Normal(bytes) = &record.payload else { return None };
+    Entry::from_bytes(bytes.clone()).ok()
+}
+
+fn run(view: &dyn View, record: &LogRecord, entry: &Entry) -> Result<Outcome, NotApplied> {
+    ticketrail_core::apply(view, LogPosition { term: record.id.leader.term, index: record.id.index }, entry)
+        .map_err(failed)
+}
+
+/// What the requests before `ordinal` write.
+fn writes_before(view: &dyn View, record: &LogRecord, ordinal: u32) -> Result<WriteSet, NotApplied> {
+    let mut entry = commands(record).unwrap_or_default();
+    let (index, count) = (record.id.index, entry.requests.len());
+    if ordinal as usize >= count {
+        return Err(NotApplied::NoRequest(format!(
+            "expected more than {ordinal} requests in entry {index}, but it has {count}"
+        )));
+    }
+    entry.requests.truncate(ordinal as usize);
+    Ok(run(view, record, &entry)?.writes)
+}
+
+fn cluster_time(view: &dyn View) -> Result<Timestamp, NotApplied> {
+    let Answer::Clock(clock) = answer(view, &Query::Clock).map_err(failed)? else {
+        return Err(failed("expected the clocks of the state, but it has none"));
+    };
+    Ok(clock.cluster)
+}
+
+fn apply(
+    state: &AnyState,
+    entries: &[(LogRecord, Option<u64>)],
+    until: Option<Stop>,
+) -> Result<Option<Timestamp>, NotApplied> {
     for stretch in entries.split_inclusive(|(_, checksum)| checksum.is_some()) {
         let applied = state.applied();
-        let commits = state.read(|view| Ok(evaluate(view, applied, stretch, until))).map_err(failed)??;
+        let (commits, stopped) = state.read(|view| Ok(evaluate(view, applied, stretch, until))).map_err(failed)??;
         for (writes, applied) in &commits {
             state.commit(writes, applied).map_err(failed)?;
         }
-        if commits.len() < stretch.len() {
-            return Ok(true);
+        if stopped.is_some() {
+            return Ok(stopped);
         }
     }
-    Ok(false)
+    Ok(None)
 }
 
 /// Evaluates all entries of a stretch, and returns what those before `until` write.
@@ -56,10 +143,10 @@ fn evaluate(
     view: &dyn View,
     Applied { last, mut membership }: Applied,
     stretch: &[(LogRecord, Option<u64>)],
-    until: Option<Timestamp>,
-) -> Result<Vec<(WriteSet, Applied)>, NotApplied> {
+    until: Option<Stop>,
+) -> Result<Commits, NotApplied> {
     let first = last.map_or(0, |last| last.index + 1);
-    let (mut overlay, mut commits, mut is_reached) = (Overlay::new(view), Vec::new(), false);
+    let (mut overlay, mut commits, mut stopped) = (Overlay::new(view), Vec::new(), None);
     for (index, (record, _)) in (first..).zip(stretch) {
         if record.id.index != index {
             return Err(NotApplied::Differs(format!("entry {} stands where entry {index} is next", record.id.index)));
@@ -70,19 +157,24 @@ fn evaluate(
             Some(Unreadable(error)) => NotApplied::TooNew(format!("entry {index} is unreadable: {error}")),
             None => NotApplied::State(format!("expected to apply entry {index}, but {error}")),
         })?;
-        overlay.add(&entry.writes);
-        if let Some(until) = until
-            && let Answer::Clock(clock) = answer(&overlay, &Query::Clock).map_err(failed)?
+        if let Some(Stop::Request { index: at, ordinal: ordinal @ 1.. }) = until
+            && at == index
         {
-            is_reached |= clock.cluster >= until;
+            commits.push((writes_before(&overlay, record, ordinal)?, entry.applied.clone()));
         }
-        if !is_reached {
+        overlay.add(&entry.writes);
+        stopped = match until.filter(|_| stopped.is_none()) {
+            Some(Stop::Time(until)) => Some(cluster_time(&overlay)?).filter(|now| *now >= until),
+            Some(Stop::Request { index: at, .. }) if at == index => Some(cluster_time(&overlay)?),
+            Some(Stop::Request { .. }) | None => stopped,
+        };
+        if stopped.is_none() {
             commits.push((entry.writes, entry.applied));
         }
     }
     let last = first + stretch.len() as u64 - 1;
     match stretch.last().and_then(|(_, checksum)| *checksum) {
-        Some(expected) if expected == state_checksum(&overlay).map_err(failed)? => Ok(commits),
+        Some(expected) if expected == state_checksum(&overlay).map_err(failed)? => Ok((commits, stopped)),
         Some(_) => {
             Err(NotApplied::Differs(format!("entries {first} to {last} give another state than in the cluster")))
         }

@@ -1,18 +1,20 @@
 //! What an archiver reads from a cluster gives the cluster's own state at each position.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use ticketrail_core::command::PurgeQueue;
 use ticketrail_core::query::Clock;
-use ticketrail_core::{Answer, GroupId, Query, Timestamp, answer};
+use ticketrail_core::{Answer, Command, Entry, GroupId, LogPosition, Query, Request, Timestamp, answer};
 use ticketrail_node::call::Freshness;
-use ticketrail_node::{Handle, LogRecord, NotApplied, Payload, apply_archived};
+use ticketrail_node::{Handle, LogRecord, NotApplied, Payload, apply_archived, apply_archived_before, find_purge};
 use ticketrail_poll::until_some;
 use ticketrail_storage::mem::MemState;
 use ticketrail_storage::state::StateStore as _;
 
 use crate::cluster::Cluster;
-use crate::rig::{call, enqueue, receive};
+use crate::rig::{call, enqueue, queue, receive};
 
 type Entries = Vec<(LogRecord, Option<u64>)>;
 
@@ -90,4 +92,31 @@ async fn a_replay_until_any_time_has_the_digest_of_the_live_replica_and_a_change
         let error = apply_archived(&state, &entries, None).expect_err("another state");
         assert_eq!((matches!(error, NotApplied::TooNew(_)), state.applied().last), (is_too_new, whole), "{error}");
     }
+}
+
+#[tokio::test]
+async fn a_replay_stops_between_a_send_and_a_purge_of_one_entry() {
+    let (entries, _) = history().await;
+    let (state, live) = (Arc::new(MemState::new()), Arc::new(MemState::new()));
+    assert_eq!([&state, &live].map(|state| apply_archived(state, &entries, None)), [Ok(false), Ok(false)]);
+    let orders = || match state.read(|view| answer(view, &Query::AllQueues { after: None, limit: 1 })) {
+        Ok(Answer::Queues(queues)) => queues[0].stats.depth(),
+        other => panic!("expected the queue, but got {other:?}"),
+    };
+    let (before, at) = (orders(), Timestamp(clock_of(&state).cluster.0 + 1));
+    let commands = [enqueue("orders", &["c"], 0), Command::PurgeQueue(PurgeQueue { queue: Some(queue("orders")) })];
+    let entry = Entry::new(at, commands.map(Request::anonymous).into());
+    let mut id = state.applied().last.expect("an entry");
+    id.index += 1;
+    let outcome =
+        live.read(|view| ticketrail_core::apply(view, LogPosition { term: id.leader.term, index: id.index }, &entry));
+    live.commit(&outcome.expect("an outcome").writes, &live.applied()).expect("a commit");
+    let checksum = live.read(ticketrail_core::state_checksum).expect("a checksum");
+    let batch = [(LogRecord { id, payload: Payload::Normal(entry.to_bytes()) }, Some(checksum))];
+
+    let find = |at| state.read(|view| find_purge(view, &batch, at));
+    assert_eq!(find(Timestamp(at.0 - 1)), Ok(ControlFlow::Break(None)));
+    assert_eq!(find(at), Ok(ControlFlow::Break(Some((id.index, 1)))));
+    assert_eq!(apply_archived_before(&state, &batch, (id.index, 1)), Ok(Some(at)));
+    assert_eq!(orders(), before + 1);
 }

@@ -9,7 +9,7 @@ use crate::connect::{Connection, Scope};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Format};
 use crate::parse;
-use crate::view::audit::AuditLine;
+use crate::view::audit::{AuditLine, WithPosition};
 
 #[derive(Debug, Args)]
 pub(crate) struct AuditArgs {
@@ -47,6 +47,9 @@ struct Ls {
     /// The maximum number of changes
     #[arg(long, value_name = "N", default_value_t = 100)]
     limit: usize,
+    /// Add a first column with the log position, for `rail archive restore --until-position`
+    #[arg(long)]
+    positions: bool,
 }
 
 pub(crate) async fn run(args: AuditArgs, format: Format) -> Result<Exit, Failure> {
@@ -92,11 +95,15 @@ async fn list(client: &Client, ls: &Ls, format: Format) -> Result<Exit, Failure>
     };
     records.truncate(ls.limit);
     let scope = Scope { all_namespaces: ls.all_namespaces };
-    let lines: Vec<_> = records.into_iter().map(|record| AuditLine::new(record, scope)).collect();
-    output::list(format, &lines)?;
+    let (count, lines) = (records.len(), records.into_iter().map(|record| AuditLine::new(record, scope)));
+    if ls.positions {
+        output::list(format, &lines.map(WithPosition).collect::<Vec<_>>())?;
+    } else {
+        output::list(format, &lines.collect::<Vec<_>>())?;
+    }
     if more {
-        output::say(format!("these are the newest {}: --limit shows more", lines.len()));
-    } else if lines.is_empty() {
+        output::say(format!("these are the newest {count}: --limit shows more"));
+    } else if count == 0 {
         let elsewhere = if ls.all_namespaces { "" } else { ": `rail audit ls -A` shows those of all namespaces" };
         output::say(format!("no matching changes{elsewhere}"));
     }

@@ -1,6 +1,7 @@
 //! How the audit log is printed.
 
 use serde::Serialize;
+use ticketrail_archive::Position;
 use ticketrail_client::AuditRecord;
 
 use crate::connect::Scope;
@@ -30,6 +31,8 @@ pub(crate) struct AuditLine {
     /// The position in the log of the cluster.
     index: u64,
     ordinal: u32,
+    /// Both with the Raft group, as `rail archive restore --until-position` takes them.
+    position: String,
     #[serde(skip)]
     scope: Scope,
 }
@@ -50,6 +53,8 @@ impl AuditLine {
             index,
             ordinal,
         } = record;
+        // The Raft group that serves a namespace records its changes: group 2 for `shop@2`.
+        let group = namespace.split_once('@').and_then(|(_, group)| group.parse().ok()).unwrap_or(1);
         Self {
             at: timestamp(at),
             identity,
@@ -63,6 +68,7 @@ impl AuditLine {
             messages,
             index,
             ordinal,
+            position: Position::new(group, index, ordinal).to_string(),
             scope,
         }
     }
@@ -89,5 +95,17 @@ impl Row for AuditLine {
             cut(&self.reason, WIDTH),
             cut(details.join(" ").trim_end(), WIDTH),
         ]
+    }
+}
+
+/// A change, with its log position in the table.
+#[derive(Debug, Serialize)]
+pub(crate) struct WithPosition(pub(crate) AuditLine);
+
+impl Row for WithPosition {
+    const COLUMNS: &'static [&'static str] = &["POSITION", "AT", "WHO", "ACTION", "TARGET", "REASON", "DETAILS"];
+
+    fn cells(&self) -> Vec<String> {
+        std::iter::once(self.0.position.clone()).chain(self.0.cells()).collect()
     }
 }

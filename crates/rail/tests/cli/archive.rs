@@ -185,6 +185,64 @@ fn a_standby_survives_a_kill_and_is_promoted_with_a_raft_group_that_its_base_lac
     assert_eq!(promote(&[]).ends(0).json(), promoted);
 }
 
+#[test]
+fn the_audit_log_gives_the_position_of_a_purge_in_another_raft_group() {
+    let server = Server::start(&[]);
+    server.until_it_keeps_an_audit_log();
+    let (folder, (_place, data)) = (path(&server, "archive"), place());
+    let _archiver = archiver(&server, text(&folder));
+    server.rail(&["cluster", "add-raft-group", "2", "--yes"]).ends(0);
+    server.rail(&["msg", "send", "orders", "espresso", "-n", "shop@2"]).ends(0);
+    server.rail(&["queue", "purge", "orders", "--yes", "-n", "shop@2"]).ends(0);
+    until_archived(&server, text(&folder), &["default", "shop@2"]);
+    let purge = server.rail(&["audit", "ls", "-A", "--action", "purge", "-o", "json"]).ends(0).json()[0].clone();
+    let position = purge["position"].as_str().expect("a position");
+    let table = server.rail(&["audit", "ls", "-A", "--action", "purge", "--positions"]).ends(0).stdout;
+    assert!(table.contains(&format!("\n{position} ")), "{table}");
+    let restore = |at: &str| {
+        server.rail(&[
+            "archive",
+            "restore",
+            text(&folder),
+            "--data-dir",
+            text(&data.join(at)),
+            "--until-position",
+            at,
+            "-o",
+            "json",
+        ])
+    };
+    let before = restore(position).ends(0).json();
+    assert_eq!((before["messages"].as_u64(), before["end"].as_str()), (Some(1), Some("position")));
+    let index = purge["index"].as_u64().expect("an index");
+    assert_eq!(restore(&format!("2:{}", index + 1)).ends(0).json()["messages"], 0);
+    restore(&format!("2:{index}+99")).ends(4).says("requests in entry");
+}
+
+#[test]
+fn a_rehearsal_reports_its_outcome_and_leaves_nothing_behind() {
+    let server = Server::start(&[]);
+    server.rail(&["msg", "send", "orders", "espresso"]).ends(0);
+    let (folder, file, (_place, data)) = (path(&server, "archive"), path(&server, "rehearsal.prom"), place());
+    let rehearse = |max_age: &str, code| {
+        let flags = ["--data-dir", text(&data), "--metrics-file", text(&file), "--max-age", max_age, "-o", "json"];
+        let ran = server.rail(&[&["archive", "rehearse", text(&folder)], &flags[..]].concat()).ends(code);
+        let metrics = fs::read_to_string(&file).expect("the metrics");
+        assert!(metrics.contains(&format!("\nticketrail_rehearsal_success {}\n", u8::from(code == 0))), "{metrics}");
+        assert_eq!(fs::read_dir(&data).expect("a directory").count(), 0);
+        ran
+    };
+    rehearse("1h", 4);
+    drop(archiver(&server, text(&folder)));
+    let objects = || server.command("ls").arg("-R").arg(&folder).output().expect("a listing").stdout;
+    let before = objects();
+    // As a killed rehearsal leaves it.
+    fs::create_dir_all(data.join("ticketrail-rehearsal/sm")).expect("a directory");
+    assert_eq!(rehearse("1h", 0).json()["messages"], 1);
+    assert!(rehearse("1ms", 1).stdout.contains("at most 1ms old"));
+    assert_eq!(objects(), before);
+}
+
 /// Its cluster had entry format 10, and got a second Raft group after the base.
 #[test]
 fn the_recorded_archive_of_format_1_is_restored() {

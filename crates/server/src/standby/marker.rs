@@ -27,11 +27,13 @@ pub(super) struct Marker {
     pub(super) progress: Option<Progress>,
     /// The queues and the messages that a promotion has found.
     pub(super) counts: Option<(u64, u64)>,
+    /// When that was, in milliseconds since the Unix epoch.
+    pub(super) finished_ms: Option<u64>,
 }
 
 impl Marker {
     pub(super) fn new(id: String, purpose: Purpose) -> Self {
-        Self { format: FORMAT, id, purpose, generation: 0, progress: None, counts: None }
+        Self { format: FORMAT, id, purpose, generation: 0, progress: None, counts: None, finished_ms: None }
     }
 
     pub(super) fn read(dir: &Path) -> Result<Option<Self>, Error> {

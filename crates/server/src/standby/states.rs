@@ -1,12 +1,14 @@
 //! The states of all Raft groups that come from one base.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ticketrail_archive::{Entry, EntryId, Error};
+use ticketrail_archive::replay::Until;
+use ticketrail_archive::{Entry, EntryId, Error, Position};
 use ticketrail_core::{GroupId, Timestamp};
-use ticketrail_node::{NotApplied, apply_archived, recovery};
+use ticketrail_node::{NotApplied, apply_archived, apply_archived_before, find_purge, recovery};
 use ticketrail_proto::v1::LogEntryKind;
 use ticketrail_storage::OpenError;
 use ticketrail_storage::log::{LeaderId, LogId, LogRecord, Payload};
@@ -37,6 +39,16 @@ fn record(entry: &Entry) -> Result<(LogRecord, Option<u64>), Error> {
         }
     };
     Ok((LogRecord { id: LogId { leader: LeaderId { term, node: leader_id }, index }, payload }, entry.state_checksum))
+}
+
+fn not_applied(error: NotApplied) -> Error {
+    match error {
+        NotApplied::Differs(text) => Error::Damaged(text),
+        NotApplied::TooNew(text) => Error::TooNew(text),
+        NotApplied::State(text) => Error::Disk(text),
+        NotApplied::NoRequest(text) => Error::NotFound(text),
+        other => failed(other),
+    }
 }
 
 impl States {
@@ -87,14 +99,25 @@ impl States {
         Ok(self.get(group)?.applied().last.map(|id| EntryId::new(id.leader.term, id.leader.node, id.index)))
     }
 
-    pub(super) fn apply(&mut self, group: u32, entries: &[Entry], until_ms: Option<u64>) -> Result<bool, Error> {
-        let records = entries.iter().map(record).collect::<Result<Vec<_>, _>>()?;
-        apply_archived(&self.get(group)?, &records, until_ms.map(Timestamp)).map_err(|error| match error {
-            NotApplied::Differs(text) => Error::Damaged(text),
-            NotApplied::TooNew(text) => Error::TooNew(text),
-            NotApplied::State(text) => Error::Disk(text),
-            other => failed(other),
-        })
+    pub(super) fn apply(&mut self, group: u32, entries: &[Entry], until: Until) -> Result<Option<u64>, Error> {
+        let (state, records) = (self.get(group)?, entries.iter().map(record).collect::<Result<Vec<_>, _>>()?);
+        if let Until::Position(Position { index, ordinal, .. }) = until {
+            return Ok(apply_archived_before(&state, &records, (index, ordinal)).map_err(not_applied)?.map(|at| at.0));
+        }
+        let has_stopped = apply_archived(&state, &records, until.time_ms().map(Timestamp)).map_err(not_applied)?;
+        Ok(until.time_ms().filter(|_| has_stopped))
+    }
+
+    pub(super) fn find_purge(
+        &mut self,
+        group: u32,
+        entries: &[Entry],
+        at_ms: u64,
+    ) -> Result<ControlFlow<Option<Position>>, Error> {
+        let records: Vec<_> = entries.iter().map_while(|entry| record(entry).ok()).collect();
+        let found = self.get(group)?.read(|view| find_purge(view, &records, Timestamp(at_ms)));
+        let position = |(index, ordinal)| Position::new(group, index, ordinal);
+        Ok(found.map_err(not_applied)?.map_break(|found| found.map(position)))
     }
 
     pub(super) fn flush(&self) -> Result<(), Error> {

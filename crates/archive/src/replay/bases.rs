@@ -1,0 +1,171 @@
+//! Choosing and installing a base: an older one in place of a damaged one, and a newer one to pass a gap or damage.
+
+use std::collections::BTreeMap;
+
+use futures::TryStreamExt as _;
+use sha2::{Digest as _, Sha256};
+
+use super::{Cursor, Progress, Replay, Replica, Until};
+use crate::chunk::index_after;
+use crate::manifest::{STATE, SavedFile};
+use crate::{Archive, Base, Catalog, Error, Patience, Store, backup, text};
+
+impl Catalog {
+    /// The newest base that leads to `until`. With `name`, only that base is considered.
+    pub fn base_for(&self, until: Until, name: Option<&str>) -> Result<&Base, Error> {
+        let chosen = self.choose(until.time_ms(), name)?;
+        let Until::Position(position) = until else { return Ok(chosen) };
+        let absent =
+            |place: &str| Error::NotFound(format!("expected a position that is archived, but {position} is {place}"));
+        let tip = self.tips.get(&position.group).ok_or_else(|| absent("in a Raft group that the archive lacks"))?;
+        if position.index >= index_after(tip.header.last) {
+            return Err(absent("after its end"));
+        }
+        let precedes = |base: &&Base| {
+            name.is_none_or(|name| name == base.name)
+                && base.groups.iter().all(|group| group.number != position.group || group.last.index < position.index)
+        };
+        self.bases().iter().rfind(precedes).ok_or_else(|| absent("before its start"))
+    }
+}
+
+/// Gives a file of a base to the replica. After an error of the store, it passes over the bytes that the replica has.
+async fn download(
+    store: &Store,
+    file: &SavedFile,
+    replica: &mut impl Replica,
+    patience: &Patience,
+) -> Result<(), Error> {
+    let name = format!("{STATE}/{}", file.name);
+    let (shown, mut hasher, mut size) = (store.url(&name), Sha256::new(), 0);
+    replica.write(&file.name, &[])?;
+    let attempt = async || {
+        let mut pieces = store.download(&name).await?.ok_or_else(|| Error::damaged(&shown, "it is missing"))?;
+        let mut to_skip: usize = size;
+        while let Some(bytes) = pieces.try_next().await? {
+            let (old, new) = bytes.split_at(to_skip.min(bytes.len()));
+            replica.write(&file.name, new)?;
+            hasher.update(new);
+            (to_skip, size) = (to_skip - old.len(), size + new.len());
+        }
+        Ok(())
+    };
+    patience.retry(attempt).await?;
+    file.check(&shown, size as u64, &text::hex(&hasher.finalize()))
+}
+
+/// Downloads a base and makes it the replica's state.
+pub(super) async fn install(
+    archive: &Archive,
+    replica: &mut impl Replica,
+    base: &Base,
+    listed: BTreeMap<u32, u64>,
+    patience: &Patience,
+) -> Result<Progress, Error> {
+    patience.monitor.log(&format!("restores from the base {}, of {} bytes", base.name, base.bytes));
+    let store = archive.bases().below(&base.name);
+    let manifest = match patience.retry(async || backup::read_manifest(&store).await).await {
+        Err(Error::NotFound(text)) => return Err(Error::Damaged(text)),
+        read => read?,
+    };
+    replica.begin_base()?;
+    for file in &manifest.files {
+        download(&store, file, replica, patience).await?;
+    }
+    let cursors = base.groups.iter().filter_map(|group| {
+        let link = group.after.as_ref()?;
+        Some((group.number, Cursor { next: link.number + 1, previous: link.sha256.clone(), until_ms: link.until_ms }))
+    });
+    let progress = Progress {
+        cluster_id: archive.cluster_id().to_owned(),
+        base: base.name.clone(),
+        until_ms: base.until_ms,
+        base_until_ms: base.until_ms,
+        cursors: cursors.collect(),
+        listed,
+        end: None,
+        is_recorded: false,
+    };
+    let last: Vec<_> = base.groups.iter().map(|group| (group.number, group.last)).collect();
+    let installed = replica.install(&last, &progress);
+    installed.map_err(|error| error.reword(|cause| format!("expected to open the base {store}, but {cause}")))?;
+    Ok(progress)
+}
+
+impl<'a, R: Replica> Replay<'a, R> {
+    /// Installs the newest whole base that leads to `until`, in place of whatever the replica has. With `name`, only that base will do.
+    pub async fn begin(
+        archive: &Archive,
+        replica: &'a mut R,
+        mut catalog: Catalog,
+        until: Until,
+        name: Option<&str>,
+        patience: &Patience,
+    ) -> Result<Self, Error> {
+        catalog.problems().iter().for_each(|problem| patience.monitor.log(&format!("warning: {problem}")));
+        let (mut base, mut damaged_bases) = (catalog.base_for(until, name)?.clone(), BTreeMap::new());
+        loop {
+            let listed = catalog.tips.iter().map(|(group, tip)| (*group, tip.number)).collect();
+            let damage = match install(archive, replica, &base, listed, patience).await {
+                Err(Error::Damaged(text)) => text,
+                installed => return Ok(Self { damaged_bases, ..Self::at(archive, replica, installed?, patience) }),
+            };
+            catalog.bases.complete.retain(|other| other.name != base.name);
+            let Ok(older) = catalog.base_for(until, name) else { return Err(Error::Damaged(damage)) };
+            patience.monitor.log(&format!("warning: {damage}; tries an older base"));
+            damaged_bases.insert(base.name, damage);
+            base = older.clone();
+        }
+    }
+
+    /// What is wrong with each base that it has tried in vain.
+    pub fn damaged_bases(&self) -> Vec<String> {
+        self.damaged_bases.values().cloned().collect()
+    }
+
+    /// Gives those bases another chance: someone may have repaired them.
+    pub(crate) fn forget_damaged_bases(&mut self) {
+        self.damaged_bases.clear();
+    }
+
+    /// Whether a base follows a chunk that the replica has not reached, or has entries that it lacks.
+    fn is_ahead(&mut self, base: &Base) -> Result<bool, Error> {
+        for group in &base.groups {
+            let next = self.progress.next(group.number);
+            let has_more = group.last.index >= index_after(self.replica.applied(group.number)?);
+            if group.after.as_ref().is_some_and(|link| link.number >= next)
+                || has_more && base.until_ms >= self.progress.until_ms
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Installs the newest whole base that is ahead of the replica, which keeps its state until then. `false`: no base is ahead.
+    pub(crate) async fn rebase(&mut self) -> Result<bool, Error> {
+        let bases = self.patience.retry(async || self.archive.read_bases().await).await?.complete;
+        let (own, mut damage) = (self.progress.base.clone(), None);
+        for base in bases.iter().rev().take_while(|base| base.name != own) {
+            if !self.is_ahead(base)? {
+                continue;
+            }
+            if !self.damaged_bases.contains_key(&base.name) {
+                match install(&self.archive, self.replica, base, self.progress.listed.clone(), &self.patience).await {
+                    Ok(progress) => {
+                        self.progress = progress;
+                        self.patience.monitor.log(&format!("installed the base {}", base.name));
+                        return Ok(true);
+                    }
+                    Err(error) if error.is_obstacle() => {
+                        self.patience.monitor.log(&format!("warning: {error}"));
+                        self.damaged_bases.insert(base.name.clone(), error.to_string());
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            damage = self.damaged_bases.get(&base.name).cloned();
+        }
+        damage.map_or(Ok(false), |text| Err(Error::Damaged(text)))
+    }
+}

@@ -1,0 +1,96 @@
+//! Which of the other clusters in a store has taken the place of one.
+//!
+//! A promotion records its new cluster, and an archiver the one that it finds at the old address. Nothing records the rest, but a log's
+//! indexes show whether a cluster was founded empty, or made from another one's state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use futures::TryStreamExt as _;
+
+use crate::{Archive, Error, text};
+
+/// After each restore or recovery, a cluster numbers its entries from the next multiple of this.
+pub const RECOVERY_STEP: u64 = 1_000_000_000_000;
+/// The folder in a cluster's archive that has an empty object for each of its successors.
+const FOLDER: &str = "successors";
+/// How far the times of two archives may differ at one moment, through idle chains and skewed clocks.
+const SKEW_MS: u64 = 60_000;
+
+/// A cluster that continues another one.
+#[derive(Debug)]
+pub(crate) struct Successor {
+    id: String,
+    until_ms: u64,
+    is_recorded: bool,
+}
+
+impl std::fmt::Display for Successor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let how = if self.is_recorded { "has taken its place" } else { "was restored or recovered, probably from it" };
+        write!(f, "cluster {} {how}", self.id)?;
+        if self.until_ms > 0 {
+            write!(f, ", and is archived until {}", text::time(self.until_ms))?;
+        }
+        Ok(())
+    }
+}
+
+/// The first cluster of a line, and all clusters from there to `id`.
+fn ancestry<'a>(predecessors: &'a BTreeMap<String, String>, mut id: &'a str) -> (&'a str, BTreeSet<&'a str>) {
+    let mut line = BTreeSet::new();
+    while line.insert(id)
+        && let Some(earlier) = predecessors.get(id)
+    {
+        id = earlier;
+    }
+    (id, line)
+}
+
+impl Archive {
+    /// Records that the cluster `id` has taken the place of this one.
+    pub async fn record_successor(&self, id: &str) -> Result<(), Error> {
+        self.store.below(FOLDER).claim(id, Bytes::new()).await.map(drop)
+    }
+
+    /// Its newest time, and how many restores and recoveries have led to its cluster.
+    async fn time_and_generation(&self) -> Result<(u64, u64), Error> {
+        let header = self.chain(1).tip().await?.map(|tip| tip.header).unwrap_or_default();
+        Ok((header.until_ms, header.last.map_or(0, |last| last.index / RECOVERY_STEP)))
+    }
+
+    /// The successor with the newest archive. One that this cluster has outlived, such as a copy, does not count.
+    pub(crate) async fn successor(&self) -> Result<Option<Successor>, Error> {
+        let (all, mut predecessors) = (Self::clusters(&self.root).await?, BTreeMap::new());
+        if all.len() < 2 {
+            return Ok(None);
+        }
+        for id in &all {
+            let later: Vec<String> = Self::of(&self.root, id).store.below(FOLDER).list(None).try_collect().await?;
+            predecessors.extend(later.into_iter().map(|later| (later, id.clone())));
+        }
+        let (own_ms, own_generation) = self.time_and_generation().await?;
+        let (own_first, own_line) = ancestry(&predecessors, self.cluster_id());
+        let mut found = Vec::new();
+        for id in all.iter().filter(|id| !own_line.contains(id.as_str())) {
+            let until_ms = Self::of(&self.root, id).last_time().await?;
+            let (first, _) = ancestry(&predecessors, id);
+            let (is_recorded, is_outlived) =
+                (first == own_first, (1..own_ms.saturating_sub(SKEW_MS)).contains(&until_ms));
+            if !is_outlived && (is_recorded || Self::of(&self.root, first).may_follow(own_ms, own_generation).await?) {
+                found.push(Successor { id: id.clone(), until_ms, is_recorded });
+            }
+        }
+        Ok(found.into_iter().max_by_key(|successor| successor.until_ms))
+    }
+
+    /// Whether it was made from a state, and has not run beside the cluster whose archive ends at `end_ms`. A second restore of one
+    /// backup has the generation of the first.
+    async fn may_follow(&self, end_ms: u64, generation: u64) -> Result<bool, Error> {
+        if self.time_and_generation().await?.1 < generation.max(1) {
+            return Ok(false);
+        }
+        let bases = self.read_bases().await?.complete;
+        Ok(bases.first().is_none_or(|oldest| oldest.until_ms.saturating_add(SKEW_MS) >= end_ms))
+    }
+}

@@ -1,0 +1,195 @@
+//! A restore or a promotion leaves nothing behind that it knows of, and says why it ends.
+
+use super::*;
+use crate::chunk::{Chunk, Header};
+use crate::promotion::{self, promote};
+use crate::replay::{Cause, Progress, Replica as _, Until};
+use crate::{EntryId, Patience, Position, RECOVERY_STEP, standby};
+
+const OTHER: &str = "0123456789abcdef0123456789abcdef";
+
+fn options(force: bool) -> promotion::Options {
+    promotion::Options::new("a".into(), 0, 20 * SECOND, force)
+}
+
+fn cause(ended: Result<Progress, Error>) -> Cause {
+    ended.unwrap().end.unwrap().cause
+}
+
+impl World {
+    async fn promote_with(&self, replica: &mut Model, options: &promotion::Options) -> Result<Progress, Error> {
+        promote(&self.archive(), replica, options, |_| Ok(()), &Watched::new().monitor).await
+    }
+
+    async fn restore_to(&self, replica: &mut Model, until: Until, accept_loss: bool) -> Result<Progress, Error> {
+        let (archive, patience) = (self.archive(), Patience::new(Patience::LIMIT, &Watched::new().monitor));
+        let catalog = patience.retry(async || archive.catalog().await).await?;
+        Replay::begin(&archive, replica, catalog, until, None, &patience).await?.restore(until, accept_loss).await
+    }
+
+    /// Archives some work a day later, and returns a file of that day's base.
+    async fn next_day(&self) -> Path {
+        self.cluster.facts().skipped += DAY;
+        self.archived(self.work(3)).await;
+        Path::from(format!("archive/{ID}/base/{}/state/states", self.catalog().await.bases().last().unwrap().name))
+    }
+
+    /// Begins the archive of another cluster, at this index.
+    async fn add_cluster(&self, id: &str, index: u64, until_ms: u64) {
+        let chain = Archive::of(&self.store, id).chain(1);
+        let header = Header { last: Some(EntryId::new(1, 1, index)), until_ms, ..chain.first_header() };
+        chain.create(0, Chunk { header, entries: Vec::new() }.seal().0).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_at_any_moment_is_waited_out_also_by_force() {
+    let world = World::new();
+    world.archived(world.work(40)).await;
+    for seed in 0..30 {
+        let (mut restored, mut promoted, force) = (Model::default(), Model::default(), options(true));
+        world.objects.faults().chance = Some(fastrand::Rng::with_seed(seed));
+        let outage = async {
+            pass_async(Duration::from_millis(100 * seed)).await;
+            world.objects.faults().is_down = true;
+            pass_async(120 * SECOND).await;
+            world.objects.faults().is_down = false;
+        };
+        let (one, other, ()) = futures::join!(
+            world.restore_to(&mut restored, Until::End, true),
+            world.promote_with(&mut promoted, &force),
+            outage
+        );
+        assert_eq!([cause(one), cause(other)], [Cause::Archive; 2], "seed {seed}");
+        assert_eq!((restored.states(), promoted.states()), (world.cluster.states(), world.cluster.states()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn force_does_not_give_up_known_chunks_because_the_store_fails() {
+    let (world, mut replica, mut options) = (World::new(), Model::default(), options(true));
+    world.archived(world.work(5)).await;
+    Replay::resume(&world.archive(), &mut replica, &Patience::new(SECOND, &Watched::new().monitor)).await.unwrap();
+    world.objects.faults().is_down = true;
+    assert!(world.promote_with(&mut replica, &options).await.unwrap_err().is_of_store());
+    options.accept_unread = true;
+    assert_eq!(cause(world.promote_with(&mut replica, &options).await), Cause::Store);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stopped_standby_is_promoted_without_its_store_with_all_that_it_had_replayed() {
+    let (world, mut replica, monitor) = (World::new(), Model::default(), Watched::new().monitor);
+    standby::run_until(&world.store, None, &mut replica, &monitor, world.archived(world.work(20))).await.unwrap();
+    assert_eq!(replica.progress().map(|saved| saved.until_ms), world.catalog().await.until_ms());
+    assert_eq!(cause(World::new().promote_with(&mut replica, &options(true)).await), Cause::Store, "a wrong URL");
+    world.objects.faults().is_down = true;
+    assert!(!world.promote_with(&mut replica, &options(true)).await.unwrap().is_recorded);
+    world.objects.faults().is_down = false;
+    assert!(promotion::record(&world.archive(), &options(false), &monitor).await.unwrap());
+    assert_eq!(world.archive().promotion().await.unwrap().unwrap().standby_id, "a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_reader_passes_a_hole_by_the_newest_base_that_is_whole() {
+    let (world, mut behind) = (World::new(), Model::default());
+    world.standby(&mut behind, &Watched::new(), world.archived(world.work(2))).await;
+    let hole = World::chunk(world.tip().await + 1);
+    world.archived(world.work(3)).await;
+    let (older, newest) = (world.next_day().await, world.next_day().await);
+    world.objects.delete(&hole).await.unwrap();
+    world.damage(&newest).await;
+    for start in [Model::default(), behind] {
+        let [mut restored, mut promoted, mut following] = [start.clone(), start.clone(), start];
+        assert_eq!(cause(world.restore_to(&mut restored, Until::End, false).await), Cause::Archive);
+        assert_eq!(cause(world.promote_with(&mut promoted, &options(false)).await), Cause::Archive);
+        world.standby(&mut following, &Watched::new(), pass_async(10 * SECOND)).await;
+        assert!([restored, promoted, following].iter().all(|replica| replica.states() == world.cluster.states()));
+    }
+    world.damage(&older).await;
+    world.restore_to(&mut Model::default(), Until::End, false).await.unwrap_err();
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_lies_behind_a_gap_is_left_only_if_the_loss_is_accepted() {
+    let (world, mut replica, mut options) = (World::new(), Model::default(), options(false));
+    world.archived(world.work(3)).await;
+    world.lose_entries().await;
+    world.objects.faults().refuses_bases = true;
+    world.archived(world.work(3)).await;
+    says(&world.restore_to(&mut replica, Until::End, false).await.unwrap_err(), &["a gap", "left behind"]);
+    assert_eq!(cause(world.restore_to(&mut replica, Until::End, true).await), Cause::Gap);
+    // The gap may hide the end of this seal.
+    replica.seals.insert(1, 3);
+    (options.ignore_running, options.without_store) = (true, true);
+    says(&world.promote_with(&mut replica, &options).await.unwrap_err(), &["a gap", "left behind"]);
+    options.accept_loss = true;
+    assert_eq!(cause(world.promote_with(&mut replica, &options).await), Cause::Gap);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_is_named_even_under_force_and_an_unrelated_cluster_is_none() {
+    const THIRD: &str = "33333333333333333333333333333333";
+    for (case, index, predecessor, age_ms, is_successor) in [
+        ("recovered", RECOVERY_STEP + 5, None, 0, true),
+        ("recorded", 5, Some(ID), 0, true),
+        ("founded empty", 5, None, 0, false),
+        ("promoted from another", RECOVERY_STEP + 5, Some(THIRD), 0, false),
+        ("an old copy", RECOVERY_STEP + 5, None, 3_600_000, false),
+    ] {
+        let (world, mut options) = (World::new(), options(true));
+        world.archived(world.work(2)).await;
+        world.add_cluster(THIRD, 5, world.cluster.now_ms()).await;
+        world.add_cluster(OTHER, index, world.cluster.now_ms() - age_ms).await;
+        if let Some(id) = predecessor {
+            Archive::of(&world.store, id).record_successor(OTHER).await.unwrap();
+        }
+        let refusal = world.promote_with(&mut Model::default(), &options).await.err();
+        assert_eq!(
+            refusal.inspect(|error| says(error, &[OTHER, "--ignore-successor"])).is_some(),
+            is_successor,
+            "{case}"
+        );
+        options.ignore_successor = true;
+        world.promote_with(&mut Model::default(), &options).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_seal_in_all_groups_that_is_not_cancelled_spares_the_watch() {
+    let world = World::new();
+    world.cluster.add_group();
+    let promote = async |seals: &[(u32, u64)]| {
+        let mut replica = Model::default();
+        replica.seals.extend(seals.iter().copied());
+        world.promote_with(&mut replica, &options(false)).await
+    };
+    let story = async {
+        assert!(world.archive().cancel_seal(7).await.unwrap());
+        says(&promote(&[(1, 7), (2, 7)]).await.unwrap_err(), &["still growing"]);
+        says(&promote(&[(1, 9)]).await.unwrap_err(), &["still growing"]);
+        assert_eq!(cause(promote(&[(1, 9), (2, 9)]).await), Cause::Seal);
+        assert!(!world.archive().cancel_seal(9).await.unwrap());
+    };
+    world.archived(story).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_position_stops_its_group_within_a_millisecond_and_the_others_at_that_time() {
+    let (world, mut replica) = (World::new(), Model::default());
+    world.cluster.add_group();
+    let story = async {
+        world.work(2).await;
+        world.cluster.write(2, 1);
+        let (before, index) = (world.cluster.states(), world.cluster.facts().logs[&2].len() as u64);
+        world.work(2).await;
+        (before, index)
+    };
+    let (before, index) = world.archived(story).await;
+    world.next_day().await;
+    let at = |group, index| Until::Position(Position::new(group, index, 0));
+    assert_eq!(cause(world.restore_to(&mut replica, at(2, index), false).await), Cause::Position);
+    assert_eq!(replica.states(), before);
+    for (until, place) in [(at(2, 0), "before its start"), (at(2, 999), "after its end"), (at(3, 1), "lacks")] {
+        says(&world.restore_to(&mut replica, until, false).await.unwrap_err(), &[place]);
+    }
+}
