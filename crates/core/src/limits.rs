@@ -208,6 +208,8 @@ pub const SAGA_LISTS: usize = 4;
 pub const SAGA_ITEMS: usize = 1_000;
 /// Items of a list that are open at one time, so that a cancel fits into half an entry.
 pub const SAGA_OPEN_ITEMS: usize = 32;
+/// With so many open checks a saga sends no more, so that their end fits into an entry. Those of one item are sent together.
+pub const SAGA_OPEN_CHECKS: usize = 16;
 /// Keys of an item that decide when it gets a place. Each free place compares those of all items.
 pub const SAGA_ITEM_KEYS: usize = 4;
 /// Failed attempts after which a step or an undo counts as failing. With the default backoff, that takes about half a minute.

@@ -95,6 +95,18 @@ bugs! {
     // In `core`, in a restore: see `OF_RESTORES`.
     NumberReused "number-reused" "a restore derives its numbers from the backup alone, so a second one issues them again",
     MarkIgnored "mark-ignored" "a marked saga compensates like any other",
+    BegunPivotUnmarked "begun-pivot-unmarked" "a restore does not mark a saga whose pivot a worker has received",
+    OpenStepKept "open-step-kept" "a message that was open at a restore is delivered before the checks are answered",
+    CheckNotAwaited "check-not-awaited" "a marked saga starts steps while its checks are open",
+    ItemsUnchecked "items-unchecked" "the steps of items get no checks",
+    PlainAckProves "plain-ack-proves" "the ack of a worker without an inbox counts as proof",
+    FailedCheckProves "failed-check-proves" "a check that no inbox has answered counts as proof",
+    AnyRetryVouches "any-retry-vouches" "the retry of any halt vouches for the steps without proof",
+    UndoneRetried "undone-retried" "a retry continues a saga that the lost cluster has undone",
+    LostStepsKept "lost-steps-kept" "steps that only the lost cluster has reached are not undone",
+    FallbackKept "fallback-kept" "a skipped step that the lost cluster may have carried out is not undone",
+    SilenceUndoes "silence-undoes" "a marked saga undoes an optional step that no worker has answered",
+    CancelHidden "cancel-hidden" "stuck steps keep showing the first cause of a halt",
     // In `core`, where a saga starts.
     ResentUnmarked "resent-unmarked" "the saga of a start that is resent after a restore is not marked",
     // In `core`, where an event is copied.
@@ -114,6 +126,9 @@ bugs! {
     UnappliedArchived "unapplied-archived" "an archiver also gets the entries that the node has not applied",
     // In `archive`, which has a switch of its own.
     GapCrossed "gap-crossed" "an archive counts the times after a gap as restorable from the base before it",
+    // In the participants of `tests/lost_tail`: see `OF_LOST_TAILS`.
+    CheckRunsHandler "check-runs-handler" "a participant answers a check by running its step again",
+    ChecksUnasked "checks-unasked" "a participant with an inbox does not ask for checks",
     // In the participants of the simulation.
     UndoUnrecorded "undo-unrecorded" "an undo that finds nothing to undo records nothing, so the step can still come",
 }
@@ -153,7 +168,24 @@ impl Bug {
         Bug::StarvingUnordered,
     ];
     /// The bugs of restores. The tests in `tests/restore` and `tests/sagas` catch these.
-    pub const OF_RESTORES: &'static [Bug] = &[Bug::NumberReused, Bug::MarkIgnored];
+    pub const OF_RESTORES: &'static [Bug] = &[
+        Bug::NumberReused,
+        Bug::MarkIgnored,
+        Bug::BegunPivotUnmarked,
+        Bug::OpenStepKept,
+        Bug::CheckNotAwaited,
+        Bug::ItemsUnchecked,
+        Bug::PlainAckProves,
+        Bug::FailedCheckProves,
+        Bug::AnyRetryVouches,
+        Bug::UndoneRetried,
+        Bug::LostStepsKept,
+        Bug::FallbackKept,
+        Bug::SilenceUndoes,
+        Bug::CancelHidden,
+    ];
+    /// The bugs of the participants in `tests/lost_tail`, which catches these and most bugs of restores.
+    pub const OF_LOST_TAILS: &'static [Bug] = &[Bug::CheckRunsHandler, Bug::ChecksUnasked];
     /// The bugs of dependencies. Their histories catch these, in `tests/partners`.
     pub const OF_DEPENDENCIES: &'static [Bug] = &[Bug::SlotsLeak, Bug::OldLeaseCloses];
 }

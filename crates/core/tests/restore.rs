@@ -367,6 +367,21 @@ fn each_planted_bug_is_caught() -> std::io::Result<()> {
     let caught = [
         (Bug::NumberReused, "restore::numbers::one_backup_restored_twice_issues_other_ids_and_higher_epochs"),
         (Bug::MarkIgnored, "sagas::orders::marked::an_overdue_saga_whose_pivot_may_have_run_is_not_compensated"),
+        (Bug::BegunPivotUnmarked, "sagas::orders::proof::a_refunded_order_is_not_shipped_even_if_its_pivot_was_leased"),
+        (Bug::OpenStepKept, "sagas::orders::proof::a_saga_goes_on_once_its_done_steps_are_checked"),
+        (Bug::CheckNotAwaited, "sagas::orders::proof::a_saga_goes_on_once_its_done_steps_are_checked"),
+        (Bug::ItemsUnchecked, "sagas::orders::proof::all_items_are_checked_a_few_at_a_time"),
+        (Bug::PlainAckProves, "sagas::orders::proof::the_ack_of_a_worker_without_an_inbox_is_no_proof"),
+        (Bug::FailedCheckProves, "sagas::orders::proof::a_check_that_no_inbox_confirms_halts_its_saga"),
+        (
+            Bug::AnyRetryVouches,
+            "sagas::orders::proof::only_the_retry_of_an_unproven_saga_vouches_and_only_until_the_next_restore",
+        ),
+        (Bug::UndoneRetried, "sagas::orders::proof::an_undone_saga_whose_lost_steps_are_unknown_can_only_be_cancelled"),
+        (Bug::LostStepsKept, "sagas::orders::proof::what_only_the_lost_cluster_has_reached_is_undone_too"),
+        (Bug::FallbackKept, "sagas::orders::proof::a_fallback_that_is_skipped_here_is_undone"),
+        (Bug::SilenceUndoes, "sagas::orders::proof::an_optional_step_is_undone_only_after_a_rejection"),
+        (Bug::CancelHidden, "sagas::orders::proof::a_stuck_step_shows_a_later_cancel"),
     ];
     crate::planting::are_caught(Bug::OF_RESTORES, &caught)
 }

@@ -24,6 +24,7 @@ pub(crate) fn receive(request: v1::ReceiveRequest) -> Result<(Receive, Duration)
         more_queues,
         auto_ack,
         later_steps_first,
+        answers_checks,
         fences,
     } = request;
     at_most("max_bytes", "bytes", max_bytes, limits::ANSWER_BYTES_MAX as u64)?;
@@ -40,6 +41,7 @@ pub(crate) fn receive(request: v1::ReceiveRequest) -> Result<(Receive, Duration)
         worker: field::text("worker", worker, limits::FIELD_BYTES)?,
         auto_ack,
         later_steps_first,
+        answers_checks,
     };
     Ok((receive, Duration::from_millis(wait_ms)))
 }
@@ -57,6 +59,7 @@ pub(crate) fn start(start: v1::ConsumeStart) -> Result<Receive, FieldError> {
         worker: field::text("start.worker", worker, limits::FIELD_BYTES)?,
         auto_ack,
         later_steps_first: false,
+        answers_checks: false,
     })
 }
 

@@ -235,13 +235,14 @@ pub(crate) fn phase_to_wire(phase: SagaPhase) -> v1::SagaPhase {
 
 /// What the worker of a saga's message gets beside the input. `skipped` is the time that a node for tests has skipped.
 pub(crate) fn delivery(delivery: SagaDelivery, skipped: Duration) -> v1::SagaDelivery {
-    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum } = delivery;
+    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum, check } = delivery;
     v1::SagaDelivery {
         outputs: outputs.into_iter().map(|output| (output.step, output.output)).collect(),
         started_at: started_at.map(|at| field::timestamp_of_ms(at.0)),
         repeats_since: repeats_since.map(|at| field::timestamp_of_ms(at.0)),
         repeats_until: repeats_until.map(|at| field::timestamp_of_ms(at.0)),
         input_checksum,
+        check,
         skipped: (!skipped.is_zero()).then(|| field::duration(skipped)),
         ..step_of_message(message)
     }
@@ -382,9 +383,10 @@ mod tests {
             repeats_since: None,
             repeats_until: None,
             input_checksum: 7,
+            check: true,
         };
         let wire = delivery(step, Duration::ZERO);
-        assert_eq!(wire.input_checksum, 7);
+        assert_eq!((wire.input_checksum, wire.check), (7, true));
         assert_eq!(wire.idempotency_key, "default|order|pay|undo|o-1");
         assert_eq!(wire.outputs.get("reserve"), Some(&Bytes::from("42")));
         assert!(wire.undo);

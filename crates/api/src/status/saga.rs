@@ -149,6 +149,15 @@ pub(super) fn step_not_waiting(at: &SagaStepRef) -> Refusal {
              moment, then continue the saga with `rail saga retry`, or undo it with `rail saga cancel --force`",
             at.step
         ),
+        StepObstacle::Checking => format!(
+            "expected a step that waits, but after a restore the pivot {:?} does so only once workers have checked the steps before \
+             it; start the workers, and send this again",
+            at.step
+        ),
+        StepObstacle::Undone => format!(
+            "expected a saga that can go on, but the lost cluster has begun to undo {:?}; finish that with `rail saga cancel --force`",
+            at.saga.id
+        ),
         StepObstacle::Unspecified | StepObstacle::Stuck => format!(
             "expected a step, or an undo, that is stuck or waits, but step {:?} has none; see `rail saga show`",
             at.step

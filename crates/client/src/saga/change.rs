@@ -242,7 +242,8 @@ pub struct CancelCall {
 
 impl CancelCall {
     /// Undoes the saga even if a restore has [marked](super::SagaDetails::marked) it. Make sure first that its pivot did not run after
-    /// the restored moment. Only the steps that it has reached are undone. This needs the permission `operate`, and format 11.
+    /// the restored moment. Only the steps that it has reached are undone, and the items of its lists. This needs the permission
+    /// `operate`, and format 11.
     ///
     /// ```no_run
     /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {

@@ -88,11 +88,11 @@ pub struct SagaDetails {
     pub current: Vec<StepDetails>,
     /// Why it is being undone, or was. `None`: it is not, or it began to compensate before format 11.
     pub failure: Option<SagaFailure>,
-    /// Whether a restore has marked it, and its pivot has not begun since. It may have gone further, or been undone, after the
-    /// restored moment. So it is undone only after a [`no_effect`](super::Call::no_effect), and otherwise gets stuck with the code
+    /// Whether a restore has marked it, and its pivot is not done. It may have gone further, or been undone, after the
+    /// restored moment. So it goes on, or is undone, only on proof from its workers, and otherwise gets stuck with the code
     /// `RESTORED`.
     pub marked: bool,
-    /// What would have undone a marked saga: `deadline`, `cancelled` or `failure`. No step starts until an operator
+    /// Why a marked saga is halted: `deadline`, `cancelled`, `failure`, `unproven` or `undone`. No step starts until an operator
     /// [retries](super::Saga::retry) it or [cancels it by force](super::CancelCall::force).
     pub halted_by: Option<String>,
 }

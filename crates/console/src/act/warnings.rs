@@ -73,6 +73,7 @@ pub(crate) fn unreached(saga: &SagaDetails, plan: &[Plan]) -> Vec<String> {
 pub(crate) fn not_undone(steps: &[String]) -> Markup {
     html! {
         "These steps are not reached, and will not be undone: " strong { (steps.join(", ")) }
-        ". If the lost cluster has done one, first mark it as done, step by step."
+        ". If the lost cluster has done one, first mark it as done, step by step. "
+        "From format 12 on, the items of a list are undone all the same, unless it is in the output of a step that is not done."
     }
 }

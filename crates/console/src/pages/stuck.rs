@@ -144,6 +144,9 @@ impl Cause {
 
     /// What can be done with a step of this group, with the words of the button.
     fn verbs(&self, step: &Stuck) -> Vec<(Verb, &'static str)> {
+        if self.halted_by == "undone" {
+            return vec![(Verb::UndoSaga, "Undo")];
+        }
         if !self.halted_by.is_empty() {
             return vec![(Verb::ContinueSaga, "Continue"), (Verb::UndoSaga, "Undo")];
         }

@@ -1,10 +1,11 @@
-//! Marks the sagas of a restored state whose pivot has not begun: see [`marked`](crate::saga::marked).
+//! Marks the sagas of a restored state whose pivot is not done: see [`marked`](crate::saga::marked).
 
 use bytes::Bytes;
 
 use crate::fault::Fault;
 use crate::feature::Feature;
 use crate::keys::{self, Tag};
+use crate::planted::{Bug, is_planted};
 use crate::query::SagaPhase;
 use crate::refs::SagaKey;
 use crate::saga::instance::Instance;
@@ -62,7 +63,7 @@ pub fn mark_sagas(view: &dyn View, from: &[u8], limit: usize, now: Timestamp) ->
             break;
         }
         next = Some(keys::after(&key));
-        if let Some(saga) = Instance::load(&txn, keys::last_number(&key)?)?.filter(|saga| !saga.has_begun_pivot()) {
+        if let Some(saga) = Instance::load(&txn, keys::last_number(&key)?)?.filter(|saga| is_in_doubt(&txn, saga)) {
             sagas.push(mark(&mut txn, saga)?);
         }
         if txn.is_nearly_full() {
@@ -73,6 +74,12 @@ pub fn mark_sagas(view: &dyn View, from: &[u8], limit: usize, now: Timestamp) ->
     Ok(MarkedSagas { writes: txn.finish().0, sagas, next: next.map(Bytes::from) })
 }
 
+/// Whether the earlier cluster may have undone a running saga. A pivot that a worker had may have failed there.
+fn is_in_doubt(txn: &Txn<'_>, saga: &Instance) -> bool {
+    let can_check = txn.header.has(Feature::StepChecks) && !is_planted(Bug::BegunPivotUnmarked);
+    if can_check { !saga.has_passed_pivot() } else { !saga.has_begun_pivot() }
+}
+
 fn mark(txn: &mut Txn<'_>, mut saga: Instance) -> Result<MarkedSaga, Fault> {
     let (key, status) = (saga.record.key.clone(), saga.status()?);
     saga.mark_restored(txn);
@@ -80,6 +87,8 @@ fn mark(txn: &mut Txn<'_>, mut saga: Instance) -> Result<MarkedSaga, Fault> {
     if overdue {
         saga.pass_deadline(txn)?;
     }
+    saga.begin_proof(txn)?;
+    saga.advance(txn)?;
     saga.save(txn)?;
     Ok(MarkedSaga { key, status, overdue })
 }

@@ -154,7 +154,7 @@ fn name_in(key: &[u8]) -> Result<(String, String), Fault> {
 /// Gives the state the format that marked sagas need.
 pub fn raise_format(view: &dyn View) -> Result<WriteSet, Fault> {
     let mut header = Header::read(view)?;
-    header.use_format(Feature::Restores.format());
+    header.use_format(Feature::StepChecks.format());
     Ok(std::iter::once(Write::Put { key: keys::header().into(), value: header.encode_to_vec().into() }).collect())
 }
 

@@ -56,7 +56,7 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
             check_position(*id, saga, &graph)?;
             check_items(sagas, *id, saga, &graph)?;
             check_timers(image, *id, saga)?;
-            for open in &saga.open {
+            for open in saga.open.iter().chain(saga.checks()) {
                 check_open(image, *id, saga, definition, open)?;
             }
         } else if saga.forget_ms == 0 {
@@ -91,6 +91,12 @@ fn expected_rows(id: u64, saga: &SagaRecord) -> Vec<Bytes> {
 /// A saga that waits for nothing is a defect: all that can begin has begun.
 fn check_position(id: u64, saga: &SagaRecord, graph: &Graph) -> Result<(), String> {
     let at = saga.position();
+    if saga.awaits_checks() && saga.open.iter().any(|open| !open.undo && open.message.is_some()) {
+        return Err(format!("saga {id} has sent a step while a check is open: {saga:?}"));
+    }
+    if !saga.checks().is_empty() && saga.phase != i32::from(SagaPhase::Running) {
+        return Err(format!("saga {id} has a check, but does not run: {saga:?}"));
+    }
     let next = match SagaPhase::try_from(saga.phase) {
         Ok(SagaPhase::Running) => rule::forwards(graph, &at),
         Ok(SagaPhase::Compensating) => rule::backwards(graph, &at),
@@ -101,7 +107,7 @@ fn check_position(id: u64, saga: &SagaRecord, graph: &Graph) -> Result<(), Strin
             return Err(format!("saga {id} has ended, but something of it goes on: {saga:?}"));
         }
     };
-    if next != Next::Begin(Steps::NONE) {
+    if next != Next::Begin(Steps::NONE) && (next != Next::End || saga.checks().is_empty()) {
         return Err(format!("saga {id} should go on with {next:?}: {saga:?}"));
     }
     let undone = at.undone | at.given_up;
@@ -200,7 +206,7 @@ fn check_timers(image: &Image, id: u64, saga: &SagaRecord) -> Result<(), String>
 fn check_messages(image: &Image) -> Result<(), String> {
     for (at, (_, message)) in image.live() {
         let Some(of) = &message.saga else { continue };
-        let open = image.sagas.records.get(&of.saga).and_then(|saga| saga.open(of.at()));
+        let open = image.sagas.records.get(&of.saga).and_then(|saga| of.open_in(saga));
         let place = open.and_then(|open| open.message).map(|place| (place.queue, place.sequence));
         let is_abandoned = image.leases.get(at).is_some_and(|lease| lease.abandoned);
         if (place == Some(*at)) == is_abandoned {

@@ -79,6 +79,12 @@ pub(crate) struct LeaseRecord {
     /// Whether its saga has ended the step. The lease only holds a slot.
     #[prost(bool, tag = "20")]
     pub abandoned: bool,
+    /// Whether the message belongs to a saga, and its worker answers checks.
+    #[prost(bool, tag = "21")]
+    pub has_inbox: bool,
+    /// Whether the message is a check.
+    #[prost(bool, tag = "22")]
+    pub is_check: bool,
 }
 
 pub(crate) fn lease_key(queue: QueueId, sequence: u64) -> Key {

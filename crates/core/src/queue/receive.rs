@@ -64,6 +64,9 @@ pub struct Receive {
     /// Whether undos and later steps come first, whatever the order of `queues`.
     #[prost(bool, tag = "9")]
     pub later_steps_first: bool,
+    /// Whether the worker has an inbox, from which it answers the checks of restored sagas.
+    #[prost(bool, tag = "10")]
+    pub answers_checks: bool,
 }
 
 /// The messages received. [`Query::Deliver`](crate::Query::Deliver) makes deliveries of the leases.
@@ -355,13 +358,21 @@ fn deliver(txn: &mut Txn<'_>, visit: Visit, command: &Receive, delivered: &mut D
                 _ => Ok(false),
             };
         }
-        if message.is_expired(txn.header.cluster_ms) && !is_planted(Bug::ExpiredDelivered) {
-            if delivered.expired >= limits::RECEIVE_EXPIRED || (delivered.expired > 0 && txn.is_nearly_full()) {
+        let unanswered = message.saga.filter(|of| of.check && !command.answers_checks);
+        if unanswered.is_some() || (message.is_expired(txn.header.cluster_ms) && !is_planted(Bug::ExpiredDelivered)) {
+            let may_stop = delivered.expired > 0 || unanswered.is_some();
+            if delivered.expired >= limits::RECEIVE_EXPIRED || (may_stop && txn.is_nearly_full()) {
                 // The leader proposes the next receive, which goes on from here.
                 txn.wake(id);
                 return Ok(false);
             }
             delivered.expired = delivered.expired.saturating_add(1);
+            if let Some(of) = unanswered {
+                message_events::check_unanswered(txn, place, &of)?;
+                // Its saga may have withdrawn messages that were read ahead.
+                ahead.lanes.clear();
+                continue;
+            }
             let found = message::find_at(txn, place)?;
             let found = found.ok_or_else(|| broken("a message", &key, "a lane has a purged one"))?;
             message_ttl::end(txn, found)?;
@@ -384,7 +395,7 @@ fn deliver(txn: &mut Txn<'_>, visit: Visit, command: &Receive, delivered: &mut D
             txn.queue_mut(id)?.record.count_turn(place.priority);
             index::take_first(txn, place, return_number)?;
         }
-        let (handle, lease) = grant(txn, place, &message, is_returned, lease_ms, &command.worker, counted_by)?;
+        let (handle, lease) = grant(txn, place, &message, is_returned, lease_ms, command, counted_by)?;
         if let Some(of) = message.saga.filter(|of| of.pivot) {
             message_events::pivot_leased(txn, place, &of)?;
         }
@@ -440,7 +451,7 @@ fn grant(
     message: &MessageRecord,
     returned: bool,
     lease_ms: u64,
-    worker: &str,
+    command: &Receive,
     key: Option<String>,
 ) -> Result<(Handle, LeaseRecord), Fault> {
     let mut state: Option<StateRecord> = None;
@@ -475,7 +486,9 @@ fn grant(
         moved: message.origin.is_some(),
         history,
         has_report: state.is_some_and(|state| state.has_report),
-        worker: worker.to_owned(),
+        worker: command.worker.clone(),
+        has_inbox: command.answers_checks && message.saga.is_some(),
+        is_check: message.saga.is_some_and(|of| of.check),
         needs_record: message::needs_record(txn, message),
         withdrawn: false,
         signalled: false,

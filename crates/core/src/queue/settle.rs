@@ -186,8 +186,11 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Settle) -> Result<SettleOutcome, Err
     if let Some(report) = &part.report {
         report::keep(txn, &mut leased, report)?;
     }
-    let is_known = key::hold::settled(txn, &leased, verdict)?;
-    let breakers = breaker_signals::lease_ended(txn, &leased, LeaseEnd::settled(verdict, is_known))?;
+    // A check calls no partner, so its answer must not close a breaker or end the hold of a key.
+    let says_nothing = leased.lease.is_check && !matches!(verdict, Verdict::Extend(_) | Verdict::Unavailable(_));
+    let signal = if says_nothing { &Verdict::Release(Release {}) } else { verdict };
+    let is_known = key::hold::settled(txn, &leased, signal)?;
+    let breakers = breaker_signals::lease_ended(txn, &leased, LeaseEnd::settled(signal, is_known))?;
     Ok(match verdict {
         Verdict::Ack(output) => ack(txn, &leased, output)?,
         Verdict::Extend(Extend { lease_ms, overdue: true }) => {
@@ -276,7 +279,7 @@ pub(crate) fn ack(txn: &mut Txn<'_>, leased: &LeasedMessage, ack: &Ack) -> Resul
     }
     retained_outcomes::keep(txn, leased, ack)?;
     if let Some(of) = finish(txn, leased, Cause::Acked)?.and_then(|message| message.saga) {
-        saga::message_events::acked(txn, leased.place, &of, &ack.output)?;
+        saga::message_events::acked(txn, leased, &of, &ack.output)?;
     }
     Ok(SettleOutcome::Acked(Empty {}))
 }

@@ -8,6 +8,7 @@ use crate::saga::at::At;
 use crate::saga::definition::StepKind;
 use crate::saga::events::{binding, draining};
 use crate::saga::instance::{Instance, OpenStep};
+use crate::saga::message::Work;
 use crate::saga::rule::{self, Next};
 use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
@@ -36,6 +37,7 @@ impl Instance {
                     return match self.record.halt_cause().zip(self.graph.all.iter().last()) {
                         // It may have been undone before the restore, so it must not complete either.
                         Some((cause, last)) => self.stick_halted(txn, last.into(), cause),
+                        None if !self.record.checks().is_empty() => Ok(()),
                         None => self.end(txn, end),
                     };
                 }
@@ -52,6 +54,9 @@ impl Instance {
 
     /// Starts a step whose turn has come.
     pub(crate) fn start(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        if self.record.awaits_checks() && self.record.halt_cause().is_none() {
+            return self.mark(txn, at, |marks| marks.deferred.insert(at.step));
+        }
         if Steps(self.record.early).has(at.step) {
             return self.start_early(txn, at.step);
         }
@@ -96,6 +101,9 @@ impl Instance {
 
     /// Carries out a step that was stuck, or its undo. Its condition is not asked again, and a time that cannot be read is over.
     pub(crate) fn start_again(&mut self, txn: &mut Txn<'_>, at: At, undo: bool) -> Result<(), Fault> {
+        if !undo && self.record.awaits_checks() {
+            return self.start(txn, at);
+        }
         match self.step(at.step)?.kind() {
             StepKind::Immediate if !undo && txn.header.has(Feature::SagaExpressions) => {
                 self.done(txn, at, Why::default())
@@ -145,7 +153,8 @@ impl Instance {
         let definition = self.step(at.step)?;
         let sends = !self.record.key.shadow && (undo || definition.kind() == StepKind::Queue);
         let wait_ms = if undo { 0 } else { definition.wait_ms };
-        let message = if sends { Some(message::send(txn, self, at, undo, own_key)?.into()) } else { None };
+        let work = if undo { Work::Undo } else { Work::Step };
+        let message = if sends { Some(message::send(txn, self, at, work, own_key)?.into()) } else { None };
         let mut open = OpenStep { message, ..OpenStep::new(txn, at, undo) };
         if wait_ms > 0 {
             open.wait_until_ms = open.since_ms.saturating_add(wait_ms);

@@ -21,7 +21,7 @@ pub struct CancelSaga {
     /// Why, for the timeline; at most 512 bytes.
     #[prost(string, tag = "1")]
     pub reason: String,
-    /// Whether an operator undoes a marked saga too. It does not pass over a pivot that has begun.
+    /// Whether an operator undoes a marked saga too. It passes over no pivot that has begun since the restore.
     #[prost(bool, tag = "2")]
     pub force: bool,
 }
@@ -53,6 +53,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &CancelSaga) -> Result
         }
     };
     let is_late = match saga.phase()? {
+        SagaPhase::Running if saga.has_lost_pivot() => false,
         SagaPhase::Running => saga.has_begun_pivot() && !is_planted(Bug::PivotCancelled),
         SagaPhase::Completed => !is_planted(Bug::CancelAfterEnd),
         SagaPhase::Compensating | SagaPhase::Compensated => return Ok(saga.cancelled(true)),
@@ -60,12 +61,12 @@ pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &CancelSaga) -> Result
     if is_late {
         return Err(saga.too_late(txn, "")?.into());
     }
-    if !part.force && saga.record.halt_cause() == Some(HaltCause::Cancelled) {
+    if !part.force && matches!(saga.record.halt_cause(), Some(HaltCause::Cancelled | HaltCause::Undone)) {
         return Ok(saga.cancelled(true));
     }
     saga.note(txn, SagaEventKind::Cancelled, None, Why::reason(&part.reason));
     if part.force {
-        saga.compensate(txn)?;
+        saga.compensate_by_force(txn)?;
     } else {
         saga.compensate_or_halt(txn, HaltCause::Cancelled)?;
     }
@@ -82,6 +83,11 @@ impl Instance {
 
     /// Whether the point of no return is passed, or may be: a worker has had the pivot.
     pub(crate) fn has_begun_pivot(&self) -> bool {
-        self.record.pivot_begun || !(self.graph.pivot & Steps(self.record.done)).is_empty()
+        self.record.pivot_begun || self.has_passed_pivot()
+    }
+
+    /// Whether its pivot is done.
+    pub(crate) fn has_passed_pivot(&self) -> bool {
+        !(self.graph.pivot & Steps(self.record.done)).is_empty()
     }
 }

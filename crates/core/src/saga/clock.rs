@@ -8,9 +8,9 @@ use crate::limits;
 use crate::query::{HaltCause, SagaEventKind, SagaPhase};
 use crate::queue::index;
 use crate::saga::at::At;
-use crate::saga::forget;
 use crate::saga::instance::{Instance, OpenStep, SagaRecord};
 use crate::saga::timeline::Why;
+use crate::saga::{forget, message};
 use crate::state::Txn;
 use crate::time::timer::Timer;
 
@@ -27,8 +27,7 @@ pub(crate) fn limits_until(due: u64) -> (Key, Key) {
 impl Instance {
     /// How long a step or an undo may take, in milliseconds; `None`: as long as the saga.
     pub(crate) fn time_for(&self, at: At, undo: bool) -> Result<Option<u64>, Fault> {
-        let review = self.definition.review.as_ref().and_then(|review| review.after_ms);
-        let review = review.unwrap_or(limits::SAGA_REVIEW_AFTER_DEFAULT_MS);
+        let review = self.review_after_ms();
         let window = Some(self.step(at.step)?.window_ms).filter(|window| *window > 0);
         let has_begun = self.graph.pivot.has(at.step) && self.record.pivot_begun;
         Ok(match (undo || has_begun, self.graph.after_pivot().has(at.outer())) {
@@ -38,12 +37,19 @@ impl Instance {
         })
     }
 
+    /// How long work that has no window may take before a person is asked.
+    pub(crate) fn review_after_ms(&self) -> u64 {
+        let review = self.definition.review.as_ref().and_then(|review| review.after_ms);
+        review.unwrap_or(limits::SAGA_REVIEW_AFTER_DEFAULT_MS)
+    }
+
     /// The later limit of a step that was open when a queue thawed, on the lease clock. It has all its time from then on: its worker
     /// had no chance before.
     fn limit_after_thaw(&self, txn: &Txn<'_>, at: At) -> Result<Option<u64>, Fault> {
         let thawed = txn.header.freeze.filter(|freeze| freeze.thawed_ms != 0);
-        let Some((freeze, open)) = thawed.zip(self.record.open(at)) else { return Ok(None) };
-        let until = self.time_for(at, open.undo)?.map(|time_ms| freeze.thawed_lease_ms.saturating_add(time_ms));
+        let Some(freeze) = thawed else { return Ok(None) };
+        let is_like_undo = self.record.check(at).is_some() || self.record.open(at).is_some_and(|open| open.undo);
+        let until = self.time_for(at, is_like_undo)?.map(|time_ms| freeze.thawed_lease_ms.saturating_add(time_ms));
         Ok(until.filter(|until| *until > txn.header.lease_ms))
     }
 
@@ -109,18 +115,26 @@ pub(crate) fn fire_limit(txn: &mut Txn<'_>, key: &[u8]) -> Result<(), Fault> {
     let due = keys::first_number(key).unwrap_or_default();
     let (saga, step) = keys::last_two_numbers(key)?;
     let overdue = |record: &SagaRecord| {
-        record.open.iter().find(|open| open.at().number() == step && open.until_lease_ms == due).map(OpenStep::at)
+        let mut all = record.open.iter().chain(record.checks());
+        all.find(|open| open.at().number() == step && open.until_lease_ms == due).map(OpenStep::at)
     };
     let found = expecting(txn, saga, |record| overdue(record).is_some())?;
     let Some((at, mut saga)) = found.and_then(|saga| Some((overdue(&saga.record)?, saga))) else { return Ok(()) };
+    let check = saga.record.check(at).and_then(|check| check.message);
     if let Some(until_lease_ms) = saga.limit_after_thaw(txn, at)? {
-        if let Some(open) = saga.record.open_mut(at) {
+        let open = if check.is_some() { saga.record.check_mut(at) } else { saga.record.open_mut(at) };
+        if let Some(open) = open {
             open.until_lease_ms = until_lease_ms;
             set_limit(txn, saga.number, open);
         }
         return saga.save(txn);
     }
-    saga.time_over(txn, at)?;
+    if let Some(place) = check {
+        message::abandon(txn, &place)?;
+        saga.end_check(txn, at, Err(Why::default()))?;
+    } else {
+        saga.time_over(txn, at)?;
+    }
     saga.advance(txn)?;
     saga.save(txn)
 }
@@ -136,7 +150,7 @@ pub(crate) fn fire_wait(txn: &mut Txn<'_>, saga: u64, step: u32, due: u64) -> Re
 
 /// The deadline of a saga is over.
 pub(crate) fn fire_deadline(txn: &mut Txn<'_>, saga: u64, due: u64) -> Result<(), Fault> {
-    let expects = |record: &SagaRecord| record.deadline_ms == due && record.phase == SagaPhase::Running.into();
+    let expects = |record: &SagaRecord| record.deadline_ms == due && record.phase == i32::from(SagaPhase::Running);
     let Some(mut saga) = expecting(txn, saga, expects)? else { return Ok(()) };
     saga.pass_deadline(txn)?;
     saga.save(txn)

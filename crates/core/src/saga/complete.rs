@@ -201,12 +201,13 @@ fn end_open(
                 saga.note_always(txn, kind, Some(at), why);
             }
             saga.done_with(txn, at, output, why)?;
+            saga.note_unproven(txn, at)?;
         }
         StepResult::Failed(_) if saga.graph.pivot.has(at.step) && !open.undo => saga.fail_pivot(txn, at.step, why)?,
         StepResult::Failed(_) if open.stuck => saga.give_up(txn, at, open.undo, why)?,
         StepResult::Failed(_) => {
             remove(&mut saga.record.unanswered, Steps::of(at.step));
-            saga.failed(txn, at, Effect::of(was_leased), why)?;
+            saga.failed(txn, at, Effect::Rejected { was_attempted: was_leased }, why)?;
         }
     }
     Ok(Some(false))

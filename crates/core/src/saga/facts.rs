@@ -204,10 +204,9 @@ impl Reader<'_, '_> {
         let marks = self.saga.marks(self.txn, at.item)?;
         let is_in_doubt = marks.unknown.has(at.step) && !marks.undone.has(at.step);
         Ok(match flag {
-            Flag::Done => {
-                Ok(marks.done.without(marks.failed | marks.unknown | marks.skipped | marks.given_up).has(at.step))
-            }
+            Flag::Done => Ok(marks.succeeded().has(at.step)),
             Flag::Skipped => Ok(marks.skipped.has(at.step)),
+            Flag::Failed if marks.skipped.has(at.step) && self.saga.record.proof.is_some() => Ok(false),
             Flag::Failed if !is_in_doubt => Ok((marks.failed | marks.unknown).has(at.step)),
             Flag::Failed if self.saga.record.open(at).is_some() => Err(Undecided::NotKnown),
             Flag::Failed => Err(Undecided::Error(format!(

@@ -102,13 +102,13 @@ pub struct SagaInfo {
     pub current: Vec<SagaStepInfo>,
     /// Why it is being undone, or was.
     pub failure: Option<SagaFailure>,
-    /// Whether a restore has marked it, and its pivot has not begun since. Then it compensates by itself only on proof.
+    /// Whether a restore has marked it, and its pivot is not done. Then it goes on, or compensates by itself, only on proof.
     pub marked: bool,
     /// Why a marked saga waits for an operator.
     pub halted_by: Option<HaltCause>,
 }
 
-/// What would have compensated a marked saga, with the numbers that records hold.
+/// Why a marked saga is halted, with the numbers that records hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, prost::Enumeration)]
 #[repr(i32)]
 pub enum HaltCause {
@@ -118,6 +118,10 @@ pub enum HaltCause {
     Cancelled = 2,
     /// A required step has failed.
     Failure = 3,
+    /// No inbox confirms that a done step was not undone.
+    Unproven = 4,
+    /// The earlier cluster has undone a step.
+    Undone = 5,
 }
 
 /// What has made a saga compensate.
@@ -452,6 +456,8 @@ pub struct SagaDelivery {
     pub repeats_until: Option<Timestamp>,
     /// Of the saga's input, also for the step of an item.
     pub input_checksum: u32,
+    /// Whether the worker is only asked if the step is still done.
+    pub check: bool,
 }
 
 /// The output of a step.

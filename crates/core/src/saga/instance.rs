@@ -23,6 +23,7 @@ use crate::saga::items::EachRecord;
 use crate::saga::marked::RestoredRecord;
 use crate::saga::marks::ChangedItem;
 use crate::saga::parts::Part;
+use crate::saga::proof::ProofRecord;
 use crate::saga::rule::Position;
 use crate::saga::steps::Steps;
 use crate::saga::timeline::EventRecord;
@@ -137,6 +138,9 @@ pub(crate) struct SagaRecord {
     /// Of an input that is stored in pages.
     #[prost(fixed32, optional, tag = "35")]
     pub input_checksum: Option<u32>,
+    /// Present if it goes on only on [proof](crate::saga::proof), or did so until its pivot.
+    #[prost(message, optional, tag = "36")]
+    pub proof: Option<ProofRecord>,
 }
 
 /// A step that is live or stuck.
@@ -254,9 +258,9 @@ impl SagaRecord {
         self.open.iter().any(|open| open.stuck)
     }
 
-    /// Whether the message of a step or an undo keeps failing.
+    /// Whether the message of a step, an undo or a check keeps failing.
     pub(crate) fn is_failing(&self) -> bool {
-        self.open.iter().any(|open| open.failures >= limits::SAGA_FAILING_ATTEMPTS)
+        self.open.iter().chain(self.checks()).any(|open| open.failures >= limits::SAGA_FAILING_ATTEMPTS)
     }
 
     /// The priority of its messages. No undo waits behind ordinary work.

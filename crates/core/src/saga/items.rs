@@ -62,11 +62,15 @@ pub(crate) struct EachRecord {
     /// If its items have [keys](crate::saga::item_keys): a bit for each that has begun.
     #[prost(bytes = "vec", optional, tag = "13")]
     pub begun_by_key: Option<Vec<u8>>,
+    /// Whether its undo includes the items that have not begun: see [`lost_steps`](crate::saga::lost_steps).
+    #[prost(bool, tag = "14")]
+    pub undoes_all: bool,
 }
 
 /// What a list can do next.
 enum Move {
     Admit(Item),
+    AdmitLost(Item),
     Done(u32),
     Undone(u32),
 }
@@ -122,6 +126,11 @@ impl EachRecord {
             SagaPhase::Running if is_done => return None,
             SagaPhase::Running if self.done == self.count => return Some(Move::Done(self.step)),
             SagaPhase::Running if has_room && self.begun < self.count => self.take_to_begin(keys)?,
+            SagaPhase::Compensating if has_room && self.undoing && self.undoes_all && self.begun < self.count => {
+                let index = self.take_to_begin(keys)?;
+                self.open.push(index);
+                return Some(Move::AdmitLost(Item { each: self.step, index }));
+            }
             SagaPhase::Compensating if has_room && self.undoing => match self.take_for_undo(keys) {
                 Some(index) => index,
                 None if self.open.is_empty() => {
@@ -292,6 +301,7 @@ impl Instance {
             let next = |each: &mut EachRecord| each.next_move(phase, done.has(each.step), keys.get(&each.step));
             match self.record.eaches.iter_mut().find_map(next) {
                 Some(Move::Admit(item)) => drop(self.stirred.insert(item)),
+                Some(Move::AdmitLost(item)) => self.take_item_for_unknown(txn, item)?,
                 Some(Move::Done(step)) => self.done(txn, step.into(), Why::default())?,
                 Some(Move::Undone(step)) => self.undone(txn, step.into(), Why::default())?,
                 None => return Ok(()),

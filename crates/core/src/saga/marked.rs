@@ -4,6 +4,8 @@
 //!
 //! So a marked saga compensates only on proof, which is a worker's `no_effect`. Whatever else would compensate it *halts* it: its open
 //! steps are closed, and each step whose turn has come is stuck instead of starting, until an operator retries or cancels by force.
+//!
+//! It also goes on only on [proof](crate::saga::proof).
 
 use crate::fault::{Error, Fault};
 use crate::feature::Feature;
@@ -141,15 +143,19 @@ impl Instance {
 
     /// Compensates, or halts if that needs proof.
     pub(crate) fn compensate_or_halt(&mut self, txn: &mut Txn<'_>, cause: HaltCause) -> Result<(), Fault> {
-        if self.needs_proof() && !is_planted(Bug::MarkIgnored) { self.halt(txn, cause) } else { self.compensate(txn) }
+        if (self.needs_proof() || self.has_lost_pivot()) && !is_planted(Bug::MarkIgnored) {
+            self.halt(txn, cause)
+        } else {
+            self.compensate(txn)
+        }
     }
 
     /// Closes the open steps, so that `advance` finds them again and makes them stuck. A worker keeps its step for up to a minute, and
     /// the undos of steps in doubt go on.
     pub(crate) fn halt(&mut self, txn: &mut Txn<'_>, cause: HaltCause) -> Result<(), Fault> {
-        // An operator must hear of a cancel, whatever came before it.
-        if self.record.halt_cause().is_none() || cause == HaltCause::Cancelled {
+        if self.record.halt_cause().is_none_or(|earlier| precedence(cause) > precedence(earlier)) {
             self.record.set_halt(Some(cause));
+            self.show_cause(txn, cause)?;
         }
         self.end_deadline(txn);
         self.end_deferrals(txn, None)?;
@@ -169,21 +175,39 @@ impl Instance {
         Ok(())
     }
 
+    /// Gives the steps that are stuck already a new cause.
+    fn show_cause(&mut self, txn: &mut Txn<'_>, cause: HaltCause) -> Result<(), Fault> {
+        if !txn.header.has(Feature::StepChecks) || is_planted(Bug::CancelHidden) {
+            return Ok(());
+        }
+        for before in self.record.open.clone().into_iter().filter(|open| open.stuck && !open.undo) {
+            self.stick_halted(txn, before.at(), cause)?;
+            if let Some(open) = self.record.open_mut(before.at()) {
+                open.reported_failure = before.reported_failure;
+            }
+        }
+        Ok(())
+    }
+
     /// Makes a step of a halted saga stuck, with the cause and the advice.
     pub(crate) fn stick_halted(&mut self, txn: &mut Txn<'_>, at: At, cause: HaltCause) -> Result<(), Fault> {
-        let cause = match cause {
-            HaltCause::Deadline => "the deadline has passed",
-            HaltCause::Cancelled => "the saga was cancelled",
-            HaltCause::Failure => "a step has failed",
+        let doubt = "but it may have gone further or been undone before the restore";
+        let advice = "check, then retry it or cancel it by force";
+        let text = match cause {
+            HaltCause::Deadline => format!("the deadline has passed, {doubt}; {advice}"),
+            HaltCause::Cancelled => format!("the saga was cancelled, {doubt}; {advice}"),
+            HaltCause::Failure => format!("a step has failed, {doubt}; {advice}"),
+            HaltCause::Unproven => {
+                format!("a done step is unproven, and may have been undone before the restore; {advice}")
+            }
+            HaltCause::Undone => "a step was undone before the restore; cancel the saga by force".to_owned(),
         };
-        let text = format!(
-            "{cause}, but it may have gone further or been undone before the restore; check, then retry it or cancel it by force"
-        );
         self.stick(txn, at, Why { code: RESTORED, text: &text })
     }
 
     /// Continues a halted saga with a full deadline. Its stuck steps start at the next `advance`.
     pub(crate) fn resume(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        self.note_retry();
         for at in self.end_halt() {
             self.close(txn, at)?;
             if !self.marks(txn, at.item)?.done.has(at.step) {
@@ -191,10 +215,12 @@ impl Instance {
                 remove(&mut self.record.unanswered, Steps::of(at.step));
             }
         }
-        let full_deadline_ms = self.record.restored.map_or(0, |restored| restored.full_deadline_ms);
-        self.record.deadline_ms = txn.header.cluster_ms.saturating_add(full_deadline_ms);
-        clock::set_deadline(txn, self);
-        Ok(())
+        if !self.has_begun_pivot() {
+            let full_deadline_ms = self.record.restored.map_or(0, |restored| restored.full_deadline_ms);
+            self.record.deadline_ms = txn.header.cluster_ms.saturating_add(full_deadline_ms);
+            clock::set_deadline(txn, self);
+        }
+        self.halt_if_unproven(txn)
     }
 
     /// Ends the halt of a saga that compensates. Its stuck steps keep the outcomes that they have.
@@ -216,10 +242,19 @@ impl Instance {
     }
 }
 
+/// A cause replaces one of lower precedence: an operator must hear of whatever speaks against a retry.
+fn precedence(cause: HaltCause) -> u8 {
+    match cause {
+        HaltCause::Deadline | HaltCause::Failure | HaltCause::Unproven => 0,
+        HaltCause::Cancelled => 1,
+        HaltCause::Undone => 2,
+    }
+}
+
 /// Looks at a call that ends a step at which its saga is halted. Returns whether it is a duplicate.
 ///
 /// A result is recorded, and the saga stays halted at the next step. But the pivot's result would pass the point of no return, and a
-/// failure would give the step up or compensate, so those are refused.
+/// failure would give the step up or compensate, so those are refused. Nor does the pivot end while checks are open.
 pub(crate) fn screen(
     txn: &Txn<'_>,
     saga: &Instance,
@@ -228,8 +263,13 @@ pub(crate) fn screen(
     result: &StepResult,
     why: Why<'_>,
 ) -> Result<bool, Error> {
+    let refuse = |obstacle: StepObstacle| {
+        Err(Rejection::SagaStepNotWaiting(SagaStepRef { obstacle: obstacle.into(), ..saga.reference(&part.step) })
+            .into())
+    };
     if part.undo || !saga.record.is_halted_at(at) {
-        return Ok(false);
+        let must_wait = !part.undo && saga.graph.pivot.has(at.step) && saga.record.awaits_checks();
+        return if must_wait { refuse(StepObstacle::Checking) } else { Ok(false) };
     }
     let is_repeated = match result {
         StepResult::Done(_) if saga.marks(txn, at.item)?.done.has(at.step) => is_repeat(txn, saga, at, result)?,
@@ -240,9 +280,5 @@ pub(crate) fn screen(
             !part.give_up && reported == Some(give_up::fingerprint(why))
         }
     };
-    if is_repeated {
-        return Ok(true);
-    }
-    let obstacle = StepObstacle::Restored.into();
-    Err(Rejection::SagaStepNotWaiting(SagaStepRef { obstacle, ..saga.reference(&part.step) }).into())
+    if is_repeated { Ok(true) } else { refuse(StepObstacle::Restored) }
 }

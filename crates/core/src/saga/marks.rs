@@ -25,13 +25,18 @@ pub(crate) struct Marks {
     pub given_up: Steps,
     /// [`Position::skipped`].
     pub skipped: Steps,
-    /// Their condition waits for the undo of a step in doubt.
+    /// Their condition waits for the undo of a step in doubt, or they wait for [checks](crate::saga::proof).
     pub deferred: Steps,
     /// Those of `failed` that the saga withdrew before any worker had them.
     pub cancelled: Steps,
 }
 
 impl Marks {
+    /// The steps that were carried out with success.
+    pub(crate) fn succeeded(self) -> Steps {
+        self.done.without(self.failed | self.unknown | self.skipped | self.given_up)
+    }
+
     /// Where these steps are, beside those that are open.
     pub(crate) fn position<'a>(self, open: impl Iterator<Item = &'a OpenStep>) -> Position {
         let Self { done, failed, unknown, undone, given_up, skipped, deferred, cancelled: _ } = self;

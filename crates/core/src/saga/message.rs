@@ -20,7 +20,7 @@ use crate::refs::QueueRef;
 use crate::rejection::{Rejection, SagaStepRef};
 use crate::saga::at::{At, Item};
 use crate::saga::input;
-use crate::saga::instance::{Instance, SagaRecord};
+use crate::saga::instance::{Instance, OpenStep, SagaRecord};
 use crate::saga::items::{self, List};
 use crate::saga::parts::Part;
 use crate::saga::steps::Steps;
@@ -46,31 +46,48 @@ pub(crate) struct StepOfMessage {
     /// The item, if it is an inner step.
     #[prost(message, optional, tag = "5")]
     pub item: Option<Item>,
+    /// Whether it only [checks](crate::saga::proof) that the step is still done.
+    #[prost(bool, tag = "6")]
+    pub check: bool,
+}
+
+/// What a message asks of its worker.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Work {
+    Step,
+    Undo,
+    Check,
 }
 
 impl StepOfMessage {
+    /// What its saga has open for it.
+    pub(crate) fn open_in<'r>(&self, saga: &'r SagaRecord) -> Option<&'r OpenStep> {
+        if self.check { saga.check(self.at()) } else { saga.open(self.at()) }
+    }
+
     /// Which step it is.
     pub(crate) fn at(&self) -> At {
         At { step: self.step, item: self.item }
     }
 }
 
-/// Sends the message of a step, or of its undo. `own_key`: the value at the step's `key`, if it has one.
+/// Sends the message of a step, its undo or its check. `own_key`: the value at the step's `key`, if it has one.
 pub(crate) fn send(
     txn: &mut Txn<'_>,
     saga: &Instance,
     at: At,
-    undo: bool,
+    work: Work,
     own_key: Option<&str>,
 ) -> Result<Place, Fault> {
     let At { step, item } = at;
+    let (undo, check) = (work == Work::Undo, work == Work::Check);
     let definition = saga.step(step)?;
     let name = if undo { &definition.undo } else { &definition.queue };
     let name = QueueRef { namespace: saga.record.key.namespace.clone(), name: name.clone() };
     let pivot = definition.pivot;
     let size = size(txn, saga, at, undo)?;
-    // From the pivot on, and for an undo, the time decides when it is enough, and not the attempts.
-    let has_attempts = !undo && !pivot && !saga.graph.after_pivot().has(at.outer());
+    // From the pivot on, and for an undo or a check, the time decides when it is enough, and not the attempts.
+    let has_attempts = work == Work::Step && !pivot && !saga.graph.after_pivot().has(at.outer());
     let retry = match definition.retry {
         retry if has_attempts => retry,
         retry => Some(RetryPolicy { max_attempts: Some(0), ..retry.unwrap_or_default() }),
@@ -78,10 +95,10 @@ pub(crate) fn send(
     let message = MessageRecord {
         size,
         retry,
-        saga: Some(StepOfMessage { saga: saga.number, step, undo, pivot: pivot && !undo, item }),
+        saga: Some(StepOfMessage { saga: saga.number, step, undo, pivot: pivot && !undo, item, check }),
         ..MessageRecord::default()
     };
-    let rank = if undo { step_order::UNDO_RANK } else { saga.graph.steps_before(step).len() };
+    let rank = if undo || check { step_order::UNDO_RANK } else { saga.graph.steps_before(step).len() };
     put(txn, &name, saga.record.message_priority(undo), Some(rank), message, |txn, source| match own_key {
         Some(value) => Ok(source::key_of(value)),
         None => {
@@ -207,7 +224,15 @@ pub(crate) fn delivery(txn: &Txn<'_>, of: &StepOfMessage, body: &[u8]) -> Result
     let input_checksum = input::checksum(txn, &saga, of.item.is_none().then_some(body))?;
     let (repeats_since, repeats_until) = saga.repeats(txn)?.unzip();
     let message = SagaMessage { step: saga.name(of.at())?, undo: of.undo, saga: saga.record.key };
-    Ok(Some(SagaDelivery { message, outputs: found, started_at, repeats_since, repeats_until, input_checksum }))
+    Ok(Some(SagaDelivery {
+        message,
+        outputs: found,
+        started_at,
+        repeats_since,
+        repeats_until,
+        input_checksum,
+        check: of.check,
+    }))
 }
 
 /// What has become of a message that its saga no longer waits for.
@@ -233,6 +258,14 @@ pub(crate) fn withdraw(txn: &mut Txn<'_>, place: &PlaceRecord) -> Result<Withdra
         }
         Found::Purged { was_leased } => Ok(Withdrawn::Gone { was_leased }),
     }
+}
+
+/// Takes a message away whose answer no longer matters. If a worker has it, it ends with its lease.
+pub(crate) fn abandon(txn: &mut Txn<'_>, place: &PlaceRecord) -> Result<(), Fault> {
+    let Found::Leased(place, lease) = look(txn, place)? else { return withdraw(txn, place).map(drop) };
+    let until_ms = lease.slot_until_ms();
+    index::replace_lease(txn, place, LeaseRecord { withdrawn: true, abandoned: true, grace_ms: 0, ..lease }, until_ms);
+    Ok(())
 }
 
 /// The message of a live step.

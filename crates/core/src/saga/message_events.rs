@@ -24,14 +24,26 @@ use crate::state::Txn;
 fn waiting(txn: &Txn<'_>, place: Place, of: &StepOfMessage) -> Result<Option<Instance>, Fault> {
     let record: Option<SagaRecord> = txn.record("a saga", &keys::saga(of.saga))?;
     let place = Some(PlaceRecord::from(place));
-    let waits = |record: &SagaRecord| record.open(of.at()).is_some_and(|open| open.message == place);
+    let waits = |record: &SagaRecord| of.open_in(record).is_some_and(|open| open.message == place);
     record.filter(waits).map(|record| Instance::of(txn, of.saga, record)).transpose()
 }
 
 /// A worker has acked a message.
-pub(crate) fn acked(txn: &mut Txn<'_>, place: Place, of: &StepOfMessage, output: &Bytes) -> Result<(), Fault> {
-    let Some(mut saga) = waiting(txn, place, of)? else { return Ok(()) };
-    saga.done_with(txn, of.at(), output, Why::default())?;
+pub(crate) fn acked(
+    txn: &mut Txn<'_>,
+    leased: &LeasedMessage,
+    of: &StepOfMessage,
+    output: &Bytes,
+) -> Result<(), Fault> {
+    let Some(mut saga) = waiting(txn, leased.place, of)? else { return Ok(()) };
+    if of.check {
+        saga.end_check(txn, of.at(), Ok(()))?;
+    } else {
+        saga.done_with(txn, of.at(), output, Why::default())?;
+        if !leased.lease.has_inbox && !is_planted(Bug::PlainAckProves) {
+            saga.note_unproven(txn, of.at())?;
+        }
+    }
     if !is_planted(Bug::AckMovesLater) {
         saga.advance(txn)?;
     }
@@ -45,6 +57,10 @@ pub(crate) fn attempt_failed(txn: &mut Txn<'_>, leased: &LeasedMessage, failure:
     }
     let Some(of) = settle::message(txn, leased)?.saga else { return Ok(()) };
     let Some(mut saga) = waiting(txn, leased.place, &of)? else { return Ok(()) };
+    if let Some(check) = saga.record.check_mut(of.at()) {
+        check.failures = check.failures.saturating_add(1);
+        return saga.save(txn);
+    }
     let stack_trace = report::read(txn, leased.place, leased.lease.has_report)?.stack_trace_of(leased.lease.history);
     saga.count_attempt(txn, of.at(), of.undo, failure, stack_trace)?;
     saga.save(txn)
@@ -59,8 +75,13 @@ pub(crate) fn failed(
     failed: &FailedAttempt,
 ) -> Result<(), Fault> {
     let is_rejected = failed.class == FailureClass::Permanent;
-    let effect =
-        if failed.no_effect { Effect::NoneAtAll } else { Effect::of(!is_rejected || leased.lease.receive_count > 1) };
+    let effect = if failed.no_effect {
+        Effect::NoneAtAll
+    } else if is_rejected {
+        Effect::Rejected { was_attempted: leased.lease.receive_count > 1 }
+    } else {
+        Effect::Unknown
+    };
     let code = match (failed.failure.code.as_str(), failed.class) {
         ("", FailureClass::LeaseExpired) => "lease_expired",
         (code, _) => code,
@@ -84,6 +105,12 @@ pub(crate) fn swept(
     ended(txn, place, of, Effect::of(was_leased), Why::code("purged"))
 }
 
+/// A receive without `answers_checks` has met a check. Its worker would take that for the step, so the check fails.
+pub(crate) fn check_unanswered(txn: &mut Txn<'_>, place: Place, of: &StepOfMessage) -> Result<(), Fault> {
+    message::withdraw(txn, &place.into())?;
+    ended(txn, place, of, Effect::None, Why::default())
+}
+
 /// Why the lease of a message cannot be extended: its saga waits for it no longer than the lease lasts.
 pub(crate) fn refuse_extension(txn: &Txn<'_>, leased: &LeasedMessage) -> Result<Rejection, Fault> {
     let of = settle::message(txn, leased)?.saga.unwrap_or_default();
@@ -97,7 +124,11 @@ pub(crate) fn refuse_extension(txn: &Txn<'_>, leased: &LeasedMessage) -> Result<
 /// A message has ended without an ack.
 fn ended(txn: &mut Txn<'_>, place: Place, of: &StepOfMessage, effect: Effect, why: Why<'_>) -> Result<(), Fault> {
     let Some(mut saga) = waiting(txn, place, of)? else { return Ok(()) };
-    saga.failed(txn, of.at(), effect, why)?;
+    if of.check {
+        saga.end_check(txn, of.at(), Err(why))?;
+    } else {
+        saga.failed(txn, of.at(), effect, why)?;
+    }
     saga.advance(txn)?;
     saga.save(txn)
 }
@@ -105,8 +136,12 @@ fn ended(txn: &mut Txn<'_>, place: Place, of: &StepOfMessage, effect: Effect, wh
 /// A worker has received the message of the pivot for the first time. From now on only the pivot's own outcome counts, for
 /// which there is as much time as for an undo.
 pub(crate) fn pivot_leased(txn: &mut Txn<'_>, place: Place, of: &StepOfMessage) -> Result<(), Fault> {
-    let Some(mut saga) = waiting(txn, place, of)?.filter(|saga| !saga.record.pivot_begun) else { return Ok(()) };
+    let is_news = |saga: &Instance| !saga.record.pivot_begun || saga.has_lost_pivot();
+    let Some(mut saga) = waiting(txn, place, of)?.filter(is_news) else { return Ok(()) };
     saga.record.pivot_begun = true;
+    if let Some(proof) = &mut saga.record.proof {
+        proof.pivot_leased = true;
+    }
     saga.end_deadline(txn);
     let time_ms = saga.time_for(of.at(), false)?;
     let until_lease_ms = time_ms.map_or(0, |time_ms| txn.header.lease_ms.saturating_add(time_ms));

@@ -10,6 +10,7 @@ use crate::saga::at::{At, Item};
 use crate::saga::definition::StepKind;
 use crate::saga::instance::{Instance, OpenStep, add, remove};
 use crate::saga::items::EachRecord;
+use crate::saga::lost_steps::STEP_UNDONE;
 use crate::saga::message::{self, Withdrawn};
 use crate::saga::steps::Steps;
 use crate::saga::timeline::{EventRecord, Why};
@@ -26,6 +27,8 @@ pub(crate) enum Effect {
     None,
     /// It may have had one.
     Unknown,
+    /// A worker or a call has rejected it. Its last message had no effect, unless it was attempted before.
+    Rejected { was_attempted: bool },
     /// A worker vouches that no attempt of any of its messages had one, or can have one.
     NoneAtAll,
 }
@@ -81,7 +84,7 @@ impl Instance {
             self.hint_pivot(txn);
             self.end_deadline(txn);
         }
-        Ok(())
+        self.undo_lost_fallback(txn, at)
     }
 
     /// The condition, the list or the time of a step cannot be read. Not even an optional step goes on then: a typo must not skip
@@ -115,8 +118,11 @@ impl Instance {
         self.close(txn, at)?;
         match (has_turned, is_optional) {
             (true, _) => Ok(()),
+            (false, true) if self.keeps_in_doubt(at, effect)? => self.halt(txn, HaltCause::Failure),
             (false, true) => self.go_on_without(txn, at, is_unknown),
-            (false, false) if effect == Effect::NoneAtAll => self.compensate_for(txn, at),
+            // An optional step proves nothing: it is also undone in a saga that goes on.
+            (false, false) if why.code == STEP_UNDONE && self.is_proving() => self.follow_lost_undo(txn, at),
+            (false, false) if effect == Effect::NoneAtAll => self.fail_without_effect(txn, at),
             (false, false) => self.fail_saga(txn, at),
         }
     }
@@ -133,8 +139,10 @@ impl Instance {
     /// so until it is done, or a worker vouches for it.
     pub(crate) fn settle_effect(&mut self, txn: &Txn<'_>, at: At, effect: Effect) -> Result<bool, Fault> {
         let is_unknown = match effect {
-            Effect::None => self.may_have_run_before(at) || self.marks(txn, at.item)?.unknown.has(at.step),
-            Effect::Unknown => true,
+            Effect::None | Effect::Rejected { was_attempted: false } => {
+                self.may_have_run_before(at) || self.marks(txn, at.item)?.unknown.has(at.step)
+            }
+            Effect::Unknown | Effect::Rejected { was_attempted: true } => true,
             Effect::NoneAtAll => false,
         };
         self.mark(txn, at, |marks| {
@@ -169,7 +177,8 @@ impl Instance {
         if self.needs_proof() { self.halt(txn, HaltCause::Failure) } else { self.compensate_for(txn, at) }
     }
 
-    fn compensate_for(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+    /// Compensates because of this step.
+    pub(crate) fn compensate_for(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
         if let Some(each) = at.item.and_then(|item| self.record.each_mut(item.each)) {
             each.failed = true;
         }
@@ -184,6 +193,7 @@ impl Instance {
         if txn.header.has(Feature::FailureDetails) && self.phase()? == SagaPhase::Running {
             self.record.failure = self.record.events.last().cloned();
         }
+        self.withdraw_checks(txn)?;
         self.close_halted(txn)?;
         self.end_deferrals(txn, None)?;
         self.enter(txn, SagaPhase::Compensating);
@@ -210,9 +220,9 @@ impl Instance {
         self.close(txn, at)
     }
 
-    /// Lets the steps whose conditions wait for an undo ask again: those of one item, or else all.
+    /// Lets the steps that wait for an undo, or for checks, ask again: those of one item, or else all.
     pub(crate) fn end_deferrals(&mut self, txn: &Txn<'_>, item: Option<Item>) -> Result<(), Fault> {
-        if self.expressions.is_empty() || self.phase()? != SagaPhase::Running {
+        if (self.expressions.is_empty() && self.record.proof.is_none()) || self.phase()? != SagaPhase::Running {
             return Ok(());
         }
         let items: Vec<Item> = match item {
@@ -278,7 +288,8 @@ impl Instance {
     pub(crate) fn start_early(&mut self, txn: &mut Txn<'_>, step: u32) -> Result<(), Fault> {
         remove(&mut self.record.early, Steps::of(step));
         if !Steps(self.record.failed).has(step) {
-            return self.done(txn, step.into(), Why::default());
+            self.done(txn, step.into(), Why::default())?;
+            return self.note_unproven(txn, step.into());
         }
         // The timeline has what was reported, unless it has been dropped since.
         let is_report =
@@ -286,7 +297,7 @@ impl Instance {
         let report =
             self.record.events.iter().rfind(is_report).filter(|_| txn.header.has(Feature::ExplicitGiveUp)).cloned();
         let why = report.as_ref().map_or(Why::code("early"), |event| Why { code: &event.code, text: &event.text });
-        self.failed(txn, step.into(), Effect::None, why)?;
+        self.failed(txn, step.into(), Effect::Rejected { was_attempted: false }, why)?;
         self.remember_failure(txn, step.into(), why);
         Ok(())
     }

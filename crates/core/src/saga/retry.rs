@@ -3,10 +3,11 @@
 use crate::empty::Empty;
 use crate::fault::Error;
 use crate::feature::Feature;
-use crate::query::SagaEventKind;
+use crate::planted::{Bug, is_planted};
+use crate::query::{HaltCause, SagaEventKind};
 use crate::queue::reschedule;
 use crate::refs::SagaKey;
-use crate::rejection::Rejection;
+use crate::rejection::{Rejection, SagaStepRef, StepObstacle};
 use crate::saga::change::existing;
 use crate::saga::complete::check_reason;
 use crate::saga::definition::StepKind;
@@ -17,7 +18,8 @@ use crate::state::Txn;
 /// Tries a step again: one that is stuck is sent again, under the same idempotency key; one whose message waits is ready at
 /// once. Any other step refuses it (`SagaStepNotWaiting`). If the undo of the step is open, this is about the undo.
 ///
-/// A step that is stuck with the code `RESTORED` stands for its whole saga, which continues with a full deadline.
+/// A step that is stuck with the code `RESTORED` stands for its whole saga, which continues with a full deadline, unless the earlier
+/// cluster has undone it.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RetryStep {
     /// The step's name.
@@ -34,6 +36,10 @@ pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &RetryStep) -> Result<
     let mut saga = existing(txn, key)?;
     let at = saga.named(&part.step)?;
     if saga.record.is_halted_at(at) {
+        if saga.record.halt_cause() == Some(HaltCause::Undone) && !is_planted(Bug::UndoneRetried) {
+            let obstacle = StepObstacle::Undone.into();
+            return Err(Rejection::SagaStepNotWaiting(SagaStepRef { obstacle, ..saga.reference(&part.step) }).into());
+        }
         saga.note(txn, SagaEventKind::Retried, Some(at), Why::reason(&part.reason));
         saga.resume(txn)?;
         saga.advance(txn)?;
@@ -42,7 +48,8 @@ pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &RetryStep) -> Result<
     }
     let refused = || Error::from(Rejection::SagaStepNotWaiting(saga.reference(&part.step)));
     let has_items = saga.step(at.step)?.kind() == StepKind::Each;
-    let Some(open) = saga.record.open(at).copied().filter(|_| !has_items) else { return Err(refused()) };
+    let open = saga.record.open(at).or(saga.record.check(at));
+    let Some(open) = open.copied().filter(|_| !has_items) else { return Err(refused()) };
     match open.message.map(|place| message::look(txn, &place)).transpose()? {
         None if open.stuck => {
             saga.note(txn, SagaEventKind::Retried, Some(at), Why::reason(&part.reason));

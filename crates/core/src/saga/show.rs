@@ -71,7 +71,7 @@ pub(crate) fn summary(txn: &mut Txn<'_>, saga: &Instance) -> Result<SagaInfo, Fa
         failing: record.is_failing(),
         current: saga.show_current(txn)?,
         failure: record.failure.as_ref().map(|event| show_failure(saga, event)).transpose()?,
-        marked: saga.needs_proof(),
+        marked: saga.needs_proof() || saga.is_proving(),
         halted_by: record.halt_cause(),
     })
 }

@@ -25,7 +25,7 @@ const STEP_BYTES: usize = 5 << 10;
 impl Instance {
     /// Where a step is.
     pub(crate) fn show_step(&self, txn: &mut Txn<'_>, at: At, with_payloads: bool) -> Result<SagaStepInfo, Fault> {
-        let open = self.record.open(at).copied().unwrap_or_default();
+        let open = self.record.open(at).or(self.record.check(at)).copied().unwrap_or_default();
         let output_bytes = self.output_size(txn, at)?;
         let definition = self.step(at.step)?;
         let queue = if open.undo { &definition.undo } else { &definition.queue };
@@ -43,7 +43,7 @@ impl Instance {
             output: (with_payloads && output_bytes > 0).then(|| self.output(txn, at)).transpose()?,
             output_bytes,
             signal: definition.kind() == StepKind::Signal,
-            waits_for_undo: self.marks(txn, at.item)?.deferred.has(at.step),
+            waits_for_undo: self.marks(txn, at.item)?.deferred.has(at.step) && !self.record.awaits_checks(),
             past: self.past_attempts(txn, at, with_payloads)?,
             items: each.map(|each| self.show_list(txn, each)).transpose()?,
             restored: self.record.is_halted_at(at),
@@ -53,6 +53,7 @@ impl Instance {
     /// The open steps that people should see first: stuck ones, then those that fail most.
     pub(crate) fn show_current(&self, txn: &mut Txn<'_>) -> Result<Vec<SagaStepInfo>, Fault> {
         let mut open = self.record.open.clone();
+        open.extend(self.record.checks().iter().filter(|check| self.record.open(check.at()).is_none()));
         open.sort_by_key(|open| (!open.stuck, std::cmp::Reverse(open.failures)));
         open.iter().take(limits::SAGA_CURRENT_STEPS).map(|open| self.show_step(txn, open.at(), false)).collect()
     }

@@ -91,7 +91,7 @@ pub(crate) fn look(txn: &mut Txn<'_>, saga: &Instance, is_swept: bool) -> Result
     if is_over(saga.record.deadline_ms, txn.header.cluster_ms) && !needs_person {
         return Ok(Some(Stall { open: None, reason: StallReason::Deadline }));
     }
-    if saga.record.open.is_empty() {
+    if saga.record.open.is_empty() && saga.record.checks().is_empty() {
         return Ok(Some(Stall { open: None, reason: StallReason::Idle }));
     }
     for open in saga.record.open.iter().filter(|open| !open.stuck) {

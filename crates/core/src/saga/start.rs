@@ -94,7 +94,7 @@ pub(crate) fn run(
     if let Some(number) = number {
         let record: SagaRecord = txn.existing("a saga", &keys::saga(number))?;
         // A cancel since the restore has overtaken this start, but the earlier cluster may have carried the start out.
-        let is_overtaken = record.input == 0 && part.is_resent(txn) && record.started_ms >= txn.header.doubt_until_ms;
+        let is_overtaken = record.input == 0 && part.is_resent(txn) && is_since_restore(txn, record.started_ms);
         if !is_overtaken {
             return repeat(txn, number, record, part);
         }
@@ -122,6 +122,7 @@ pub(crate) fn run(
     clock::set_deadline(txn, &saga);
     if part.is_resent(txn) {
         saga.mark_restored(txn);
+        saga.begin_proof(txn)?;
     }
     saga.put_input(txn, &part.input);
     saga.record.content_type.clone_from(&part.content_type);
@@ -141,6 +142,11 @@ pub(crate) fn run(
     let (phase, version) = (saga.record.phase, saga.record.version);
     saga.save(txn)?;
     Ok(SagaStarted { already_started: false, phase, version })
+}
+
+/// Whether a time is after the last restore, or after an earlier one whose losses may not have been resent by then.
+fn is_since_restore(txn: &Txn<'_>, ms: u64) -> bool {
+    ms >= txn.header.doubt_until_ms || (1..ms).contains(&txn.header.lost_since_ms)
 }
 
 /// Checks a start against the limits that no definition lifts.

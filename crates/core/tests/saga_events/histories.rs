@@ -139,8 +139,7 @@ fn history_starts_no_saga() {
 fn an_event_that_waits_at_a_restore_starts_a_marked_saga() {
     let mut shop = Shop::new(QueueSettings::default());
     shop.sends(vec![event("before", "Placed", "mug")]);
-    let marked = ticketrail_core::mark_sagas(&shop.view, &[], 10, ticketrail_core::Timestamp(0)).expect("no fault");
-    shop.view.commit(&marked.writes);
+    restore(&mut shop);
     shop.waits(1);
     shop.sends(vec![event("after", "Placed", "mug")]);
     assert_eq!(shop.takes(), taken(2, 0, 0));
@@ -163,8 +162,7 @@ fn a_resent_start_that_a_cancel_has_overtaken_is_stuck() {
     shop.sends(vec![event("never", "Cancelled", "")]);
     shop.takes();
     shop.waits(1);
-    let marked = ticketrail_core::mark_sagas(&shop.view, &[], 10, ticketrail_core::Timestamp(0)).expect("no fault");
-    shop.view.commit(&marked.writes);
+    restore(&mut shop);
     shop.sends(vec![event("overtaken", "Cancelled", ""), resent("overtaken"), resent("overtaken"), resent("never")]);
     assert_eq!(shop.takes(), taken(4, 0, 0));
 
@@ -176,4 +174,37 @@ fn a_resent_start_that_a_cancel_has_overtaken_is_stuck() {
         (SagaPhase::Running, cancelled, SagaStepState::Stuck)
     );
     assert!(shop.works("pay").is_empty());
+}
+
+fn restore(shop: &mut Shop) {
+    let marked = ticketrail_core::mark_sagas(&shop.view, &[], 10, ticketrail_core::Timestamp(0)).expect("no fault");
+    shop.view.commit(&marked.writes);
+}
+
+#[test]
+fn a_second_restore_does_not_hide_that_a_cancel_has_overtaken_a_start() {
+    let mut shop = Shop::new(QueueSettings::default());
+    restore(&mut shop);
+    shop.waits(1);
+    shop.sends(vec![event("o-1", "Cancelled", "")]);
+    shop.takes();
+    shop.waits(1);
+    shop.sends(vec![event("o-1", "Placed", "mug")]);
+    restore(&mut shop);
+    shop.takes();
+    assert_eq!(shop.phase("o-1"), Some(SagaPhase::Running));
+}
+
+#[test]
+fn the_event_of_a_pivot_waits_for_the_checks() {
+    let (mut shop, mut order) = (Shop::new(QueueSettings::default()), order());
+    order.steps.truncate(2);
+    order.steps[1].pivot = true;
+    shop.puts(order).expect("a definition");
+    shop.sends(vec![event("o-1", "Placed", "mug")]);
+    shop.takes();
+    shop.works("pay");
+    restore(&mut shop);
+    shop.sends(vec![event("o-1", "Approved", "")]);
+    assert_eq!(shop.takes(), taken(0, 1, 0));
 }

@@ -8,6 +8,7 @@ mod items;
 mod judged;
 mod marked;
 mod messages;
+mod proof;
 mod refused;
 
 use bytes::Bytes;
@@ -106,7 +107,10 @@ fn paid_order() -> Result<World, String> {
 
 /// Receives up to `max` messages, for half a minute.
 fn take(world: &mut World, name: &str, max: u32) -> Result<Vec<Delivery>, String> {
-    let receive = Receive { queues: vec![queue(name)], max, lease_ms: 30_000, ..Receive::default() };
+    deliveries(world, Receive { queues: vec![queue(name)], max, lease_ms: 30_000, ..Receive::default() })
+}
+
+fn deliveries(world: &mut World, receive: Receive) -> Result<Vec<Delivery>, String> {
     // A queue to which nothing was sent yet is refused.
     let Ok(Answered::Received(received)) = world.play(Command::Receive(receive))? else { return Ok(Vec::new()) };
     let Answer::Deliveries(deliveries) = world.ask(&Query::Deliver(received))? else {

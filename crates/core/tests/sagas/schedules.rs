@@ -104,7 +104,7 @@ fn runs(world: &World, schedule: &str) -> Result<Vec<(u64, u64, RunOutcome)>, St
 
 #[test]
 fn a_run_that_was_due_before_a_restore_is_marked() -> Done {
-    let mut world = World::new()?;
+    let mut world = World::in_format(ticketrail_core::command::UseFormat::newest())?;
     define(&mut world, vec![count_stock()])?;
     let put = hourly(&world, "nightly", Overlap::Allow);
     play(&mut world, Command::PutSchedule(put))?;

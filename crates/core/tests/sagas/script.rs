@@ -18,7 +18,7 @@ use ticketrail_core::query::{SagaFilter, SagaPhase, SagaStepInfo};
 
 use crate::sagas::story::commit;
 use crate::sagas::tell;
-use crate::sagas::world::{World, key, queue};
+use crate::sagas::world::{BEFORE_CHECKS, World, key, queue};
 use crate::words::{at, millis, need, span};
 
 type Said = Result<String, Box<dyn Error>>;
@@ -67,7 +67,8 @@ fn run(path: &str) -> std::io::Result<()> {
     let mut runner = ScriptRunner::new(World::new()).map_err(std::io::Error::other)?;
     goldenscript::run(&mut runner, path)?;
     let script = std::fs::read_to_string(path)?;
-    let mut runner = ScriptRunner::new(World::in_format(UseFormat::newest())).map_err(std::io::Error::other)?;
+    let format = if script.contains("\nrestore ") { BEFORE_CHECKS } else { UseFormat::newest() };
+    let mut runner = ScriptRunner::new(World::in_format(format)).map_err(std::io::Error::other)?;
     let newest = goldenscript::generate(&mut runner, &script)?;
     // A restore raises the format, so a script with one shows such steps as cancelled in both runs.
     let newest = if script.contains("\nrestore ") { newest } else { newest.replace(": Cancelled\n", ": Failed\n") };

@@ -15,7 +15,7 @@ use ticketrail_core::{Effect, Rejection};
 use crate::sagas::choices::{OUTPUTS, input, output};
 use crate::sagas::definition::{Plan, QUEUES, UNDO_QUEUES, plan, plan_with_choices};
 use crate::sagas::model::{Awaits, Saga};
-use crate::sagas::world::{ORDERS_FORMAT, World, key, queue};
+use crate::sagas::world::{BEFORE_CHECKS, ORDERS_FORMAT, World, key, queue};
 
 /// A definition, the one that replaces it, the queues' settings, and what happens.
 #[derive(Debug, Clone)]
@@ -224,6 +224,8 @@ pub(crate) fn story_with_restores(length: usize) -> impl Strategy<Value = Story>
     (before, restore(), prop::collection::vec(later, 1..length)).prop_map(move |(mut story, restore, later)| {
         story.acts.splice(0..0, [0, 1].map(|saga| alone(Change::Start { saga, input: 0, deadline_s: None })));
         story.acts.extend([restore].into_iter().chain(later));
+        story.acts.retain(|act| !matches!(act, Act::UseFormat));
+        story.format = story.format.map(|first| UseFormat { format: first.format.min(BEFORE_CHECKS.format) });
         story
     })
 }

@@ -1,11 +1,11 @@
 //! How time passes in a world: what leaders do, and shortcuts for histories that are too long to look at after every entry.
 
 use bytes::Bytes;
-use ticketrail_core::command::{Command, Expire, ExpiredLease, Tick, UseFormat};
+use ticketrail_core::command::{Command, Expire, ExpiredLease, Tick};
 use ticketrail_core::{Effect, Entry, MarkedSaga, MarkedSagas, Request, RestoreStep, Timestamp, limits, mark_sagas};
 
 use crate::sagas::compare;
-use crate::sagas::world::{World, replayed};
+use crate::sagas::world::{BEFORE_CHECKS, World, replayed};
 
 impl World {
     pub(crate) fn tick_once(&mut self) -> Result<(), String> {
@@ -57,7 +57,7 @@ impl World {
 
     /// The cluster is lost, and restored as it is now, `ms` later. Returns the marked sagas. Time stands still until an `outage`.
     pub(crate) fn restore(&mut self, ms: u64) -> Result<Vec<MarkedSaga>, String> {
-        self.play(Command::UseFormat(UseFormat::newest()))?.map_err(|refusal| format!("{refusal:?}"))?;
+        self.play(Command::UseFormat(BEFORE_CHECKS))?.map_err(|refusal| format!("{refusal:?}"))?;
         self.transcript.push(format!("restore, {ms} ms later"));
         let (now, at) = (self.now, self.now.cluster + ms);
         let (mut marked, mut from) = (Vec::new(), Some(Bytes::new()));
@@ -69,17 +69,20 @@ impl World {
             from = next;
         }
         marked.sort_by(|one, other| one.key.cmp(&other.key));
-        let mut expected: Vec<_> =
-            self.sagas.iter_mut().filter_map(|saga| Some((saga.key.clone(), saga.is_restored(at, now)?))).collect();
-        expected.sort();
-        compare::equal(
-            "marked sagas",
-            &expected,
-            &marked.iter().map(|saga| (saga.key.clone(), saga.overdue)).collect(),
-        )?;
-        marked.iter().for_each(|saga| self.ledger.marked(&saga.key));
         (self.restored, self.restored_at) = ((self.view.clone(), self.log.len()), at);
-        compare::all(self)?;
+        if self.is_modelled {
+            let mut expected: Vec<_> =
+                self.sagas.iter_mut().filter_map(|saga| Some((saga.key.clone(), saga.is_restored(at, now)?))).collect();
+            expected.sort();
+            compare::equal(
+                "marked sagas",
+                &expected,
+                &marked.iter().map(|saga| (saga.key.clone(), saga.overdue)).collect(),
+            )?;
+            marked.iter().for_each(|saga| self.ledger.marked(&saga.key));
+            compare::all(self)?;
+        }
+        ticketrail_core::invariants::check_all(&self.view)?;
         let leases =
             RestoreStep::EndLeases.commands(&self.view, &Bytes::new(), 1_000).map_err(|fault| fault.to_string())?;
         for command in leases.requests.into_iter().filter_map(|request| request.command) {

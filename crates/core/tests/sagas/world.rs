@@ -26,6 +26,9 @@ pub(crate) const ORDERS_FORMAT: u32 = 10;
 /// The first in which only an operator gives up a step.
 const GIVE_UP_FORMAT: u32 = 11;
 
+/// The last in which a marked saga goes on without proof. The model knows only those rules for it.
+pub(crate) const BEFORE_CHECKS: UseFormat = UseFormat { format: 11 };
+
 /// Settings of a queue, and how many messages it has.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct QueueFacts {
@@ -61,6 +64,8 @@ pub(crate) struct World {
     pub(crate) keys_written: usize,
     /// Whether all that queries show is compared after each entry.
     pub(crate) is_watched: bool,
+    /// Whether the model explains each entry. If not, only the invariants are checked.
+    pub(crate) is_modelled: bool,
     pub(crate) queues: BTreeMap<String, QueueFacts>,
     /// The state after the last restore, which no log explains, and how many entries came before it.
     pub(crate) restored: (MemView, usize),
@@ -99,6 +104,7 @@ impl World {
             written: 0,
             keys_written: 0,
             is_watched: true,
+            is_modelled: true,
             queues: BTreeMap::new(),
             restored: (MemView::new(), 0),
             restored_at: 0,
@@ -219,6 +225,9 @@ impl World {
         };
         let reply = outcome.replies.into_iter().next().ok_or("no reply")?;
         let answered = reply.map(|reply| reply.answered.unwrap_or(Answered::SessionClosed(Default::default())));
+        if !self.is_modelled {
+            return invariants::check_all(&self.view).map(|()| answered);
+        }
         self.explain(&command, &answered)?;
         if self.is_watched {
             invariants::check_all(&self.view)?;

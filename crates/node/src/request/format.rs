@@ -62,9 +62,10 @@ impl Shared {
         Ok(())
     }
 
-    /// Drops `later_steps_first` from a receive, for the same reason.
+    /// Drops `later_steps_first` and `answers_checks` from a receive, for the same reason.
     pub(crate) fn drop_unknown_order(&self, receive: &mut Receive) -> Result<(), CallError> {
         receive.later_steps_first = receive.later_steps_first && Feature::LaterStepsFirst.is_in(self.entry_format()?);
+        receive.answers_checks = receive.answers_checks && Feature::StepChecks.is_in(self.entry_format()?);
         Ok(())
     }
 

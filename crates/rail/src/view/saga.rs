@@ -102,7 +102,7 @@ pub(crate) struct SagaLine {
     no_worker: bool,
     /// Some of its open steps, those in trouble first.
     current: Vec<StepLine>,
-    /// Whether a restore has marked it, and its pivot has not begun since.
+    /// Whether a restore has marked it, and its pivot is not done.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     marked: bool,
     /// What would have undone a marked saga.

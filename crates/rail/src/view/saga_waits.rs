@@ -109,7 +109,14 @@ pub(super) fn waits(saga: &SagaDetails, around: &Around) -> Vec<Wait> {
         Some(items) if !items.open.is_empty() => item_waits(saga, step, items, around),
         Some(_) | None => wait(saga, step, around).into_iter().collect(),
     };
-    saga.steps.iter().flat_map(of_step).collect()
+    // Only a check gives a done step a message.
+    let checked = saga.current.iter().filter(|step| step.state == StepState::Done && !step.queue.is_empty());
+    saga.steps.iter().flat_map(of_step).chain(checked.map(|step| check_wait(step, around))).collect()
+}
+
+fn check_wait(step: &StepDetails, around: &Around) -> Wait {
+    let what = format!("a worker of {} to check that {} was not undone before the restore", step.queue, step.name);
+    Wait { what, details: held_back(step, around).into_iter().chain(attempts(step)).collect() }
 }
 
 fn item_waits(saga: &SagaDetails, each: &StepDetails, items: &ItemProgress, around: &Around) -> Vec<Wait> {
@@ -217,8 +224,11 @@ fn events(step: &GraphStep, around: &Around) -> Option<String> {
 }
 
 /// Why a step is stuck, and what a person can do.
-fn help(saga: &SagaInfo, step: &StepDetails, around: &Around) -> Vec<(&'static str, String)> {
+fn help(saga: &SagaDetails, step: &StepDetails, around: &Around) -> Vec<(&'static str, String)> {
     let Help { retry, done, give_up } = Help::of(saga, step, around);
+    if step.restored && saga.halted_by.as_deref() == Some("undone") {
+        return vec![("  why", why_stuck(saga, step)), ("  undo it", give_up)];
+    }
     if step.restored {
         let retry = retry.unwrap_or_default();
         return vec![("  why", why_stuck(saga, step)), ("  continue it", retry), ("  or undo it", give_up)];

@@ -22,17 +22,21 @@ fn restored() -> Server {
     for id in ["failed", "late-1", "late-2", "calm"] {
         rail(&old, &format!("saga start order {id} x")).ends(0);
     }
-    let backup = old.dir.path().join("backup").display().to_string();
-    old.rail(&["backup", "create", "--to", &backup]).ends(0);
-    let place = tempfile::tempdir().expect("a directory");
-    old.rail(&["backup", "restore", &backup, "--data-dir", &place.path().join("data").display().to_string()]).ends(0);
-    let server = Server::start_in(place, &["--console", "true"]);
+    let server = restored_from(&old);
     settle(&server, "pay", "nack --permanent --code DECLINED");
     for id in ["late-1", "late-2"] {
         let told = rail(&server, &format!("saga cancel order {id} --reason resent")).ends(0).says("--force");
         assert!(told.stdout.contains("not undone"), "{}", told.stdout);
     }
     server
+}
+
+fn restored_from(old: &Server) -> Server {
+    let backup = old.dir.path().join("backup").display().to_string();
+    old.rail(&["backup", "create", "--to", &backup]).ends(0);
+    let place = tempfile::tempdir().expect("a directory");
+    old.rail(&["backup", "restore", &backup, "--data-dir", &place.path().join("data").display().to_string()]).ends(0);
+    Server::start_in(place, &["--console", "true"])
 }
 
 /// The ids that a dry run lists.
@@ -65,6 +69,22 @@ fn sagas_that_are_stuck_after_a_restore_are_decided_all_at_once() {
     for (id, expected) in [("failed", running), ("late-1", undoing), ("late-2", undoing), ("calm", running)] {
         assert_eq!(states(&server, &format!("order {id}")), expected, "{id}");
     }
+}
+
+#[test]
+fn only_a_retry_that_names_the_cause_vouches_for_unproven_sagas() {
+    let old = Server::start(&[]);
+    old.rail_with(&["saga", "apply", "-"], ORDER).ends(0);
+    rail(&old, "saga start order o-1 x").ends(0);
+    settle(&old, "pay", "ack");
+    let server = restored_from(&old);
+    shows(&server, "order o-1", &["a worker of pay to check that pay was not undone"]);
+    rail(&server, "msg receive pay --wait 0s");
+    shows(&server, "order o-1", &["RESTORED: a done step is unproven"]);
+    rail(&server, "saga retry order --all --code RESTORED --reason lost").ends(0).says("left out as unproven: 1");
+    assert_eq!(states(&server, "order o-1"), "running done stuck pending");
+    rail(&server, "saga retry order --all --cause unproven --reason checked").ends(0);
+    assert_eq!(states(&server, "order o-1"), "running done live pending");
 }
 
 /// The lost cluster had reserved and charged this order, and its resent start begins with the first step again.

@@ -122,6 +122,8 @@ fn cause_name(cause: HaltCause) -> &'static str {
         HaltCause::Deadline => "deadline",
         HaltCause::Cancelled => "cancelled",
         HaltCause::Failure => "failure",
+        HaltCause::Unproven => "unproven",
+        HaltCause::Undone => "undone",
     }
 }
 

@@ -63,6 +63,13 @@ pub(crate) fn of(rejection: &Rejection) -> Failure {
             );
             failure("STEP_NOT_WAITING", text)
         }
+        Rejection::SagaStepNotWaiting(at) if at.obstacle() == StepObstacle::Checking => {
+            let text = format!(
+                "expected step {:?} of saga {:?} to wait, but the checks of a restore are open",
+                at.step, at.saga.id
+            );
+            failure("STEP_NOT_WAITING", text)
+        }
         Rejection::SagaStepNotWaiting(at) => {
             let text = format!(
                 "expected step {:?} of saga {:?} to wait, but it is not reached; redrive this once it is",

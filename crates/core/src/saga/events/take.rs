@@ -16,7 +16,7 @@ use crate::queue::retry::FailedAttempt;
 use crate::queue::settle::Ack;
 use crate::queue::{hold, limit, receive, settle};
 use crate::refs::{QueueRef, SagaKey};
-use crate::rejection::{Rejection, invalid};
+use crate::rejection::{Rejection, StepObstacle, invalid};
 use crate::reply::Answered;
 use crate::saga::change;
 use crate::saga::events::{binding, call, refusal};
@@ -143,6 +143,11 @@ fn decide(txn: &mut Txn<'_>, feed: &Feed<'_>, message: &MessageRecord, priority:
         Ok(_) => Ok(Fate::Acked),
         Err(Error::Rejected(ref why @ Rejection::Full(ref full))) => {
             Ok(Fate::Held { why: refusal::of(why), least_ms: full.retry_after_ms })
+        }
+        Err(Error::Rejected(ref why @ Rejection::SagaStepNotWaiting(ref at)))
+            if at.obstacle() == StepObstacle::Checking =>
+        {
+            Ok(Fate::Held { why: refusal::of(why), least_ms: 0 })
         }
         Err(Error::Rejected(Rejection::SagaNotFound(_))) if is_planted(Bug::EarlySignalLost) => Ok(Fate::Acked),
         Err(Error::Rejected(why)) => Ok(Fate::Rejected(refusal::of(&why))),

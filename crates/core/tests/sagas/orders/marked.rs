@@ -1,4 +1,5 @@
 //! Sagas after a restore. The earlier cluster went on for a while, and nobody knows what it did with them.
+//! These are the rules of format 11, to which `proof` adds.
 
 use ticketrail_core::RESENT_HEADER;
 use ticketrail_core::command::{CancelSaga, CompleteStep, SagaChange};
@@ -8,13 +9,21 @@ use ticketrail_core::query::SagaStepState::{self, Cancelled, Live, Pending, Stuc
 
 use super::*;
 use crate::sagas::histories::{cancel, complete, completed, do_one, end, is_refused, receive, retry, settle, shows};
+use crate::sagas::world::BEFORE_CHECKS;
 
-const HOUR: u64 = 3_600_000;
+pub(super) const HOUR: u64 = 3_600_000;
 /// The deadline of the definition.
 const DEADLINE: u64 = 15 * 60_000;
 
-fn ship() -> SagaStep {
+pub(super) fn ship() -> SagaStep {
     SagaStep { pivot: true, status: "SHIPPED".into(), ..step("ship", "ship", "") }
+}
+
+fn started(steps: Vec<SagaStep>, input: &str) -> Result<World, String> {
+    let mut world = World::in_format(BEFORE_CHECKS)?;
+    define(&mut world, definition(steps))?;
+    start(&mut world, input)?;
+    Ok(world)
 }
 
 /// An order that is paid, and whose next step waits.
@@ -29,13 +38,13 @@ fn restore(world: &mut World, later_ms: u64) -> Done {
     world.outage(later_ms)
 }
 
-fn force(world: &mut World) -> Result<SagaOutcome, String> {
+pub(super) fn force(world: &mut World) -> Result<SagaOutcome, String> {
     change(world, SagaVerb::Cancel(CancelSaga { reason: "checked".into(), force: true }))
 }
 
 /// The saga is stuck at a step with the code `RESTORED`, and its payment stands.
 #[track_caller]
-fn is_halted(world: &World, step: &str, cause: HaltCause) -> Done {
+pub(super) fn is_halted(world: &World, step: &str, cause: HaltCause) -> Done {
     shows(world, Running, "NEEDS_REVIEW", &[(step, Stuck)]);
     let info = info(world)?;
     let event = info.events.iter().rfind(|event| event.step == step).ok_or("expected an event")?;
@@ -124,6 +133,7 @@ fn a_worker_learns_which_lost_sagas_this_one_may_repeat() -> Done {
     let definition = SagaDefinition { retention_ms: Some(HOUR), ..definition(vec![pay()]) };
     let life = definition.deadline_ms + HOUR;
     let mut world = defined(definition)?;
+    world.is_modelled = false;
     world.outage(5 * WEEK)?;
     // How long before its own start that reaches.
     let reach = |world: &mut World, id: &str, headers: &[(&str, String)]| {
@@ -174,13 +184,13 @@ fn each_message_has_the_checksum_of_the_whole_input() -> Done {
     // The longer inputs are stored in pages, and differ only in the last.
     for (padding, customer) in [(0, 1), (0, 2), (40_000, 1), (40_000, 2)] {
         let input = format!(r#"{{"lines": [{{"sku": "mug"}}], {}"customer": {customer}}}"#, " ".repeat(padding));
-        let mut world = started([each("lines", "input.lines", vec![reserve()]), vec![pay()]].concat(), &input)?;
+        let mut world = super::started([each("lines", "input.lines", vec![reserve()]), vec![pay()]].concat(), &input)?;
         let of_item = checksum(&mut world, "stock.reserve")?;
         assert_eq!(checksum(&mut world, "payment.hold")?, of_item);
         assert!(seen.insert(of_item), "{padding}, {customer}");
     }
     // Inboxes store it: the upper half of XXH3.
-    assert_eq!(checksum(&mut started(vec![pay()], "")?, "payment.hold")?, 0x2d06_8005);
+    assert_eq!(checksum(&mut super::started(vec![pay()], "")?, "payment.hold")?, 0x2d06_8005);
     Ok(())
 }
 

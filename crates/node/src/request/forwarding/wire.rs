@@ -229,7 +229,7 @@ fn to_delivery(message: pb::PolledMessage) -> Result<Delivery, String> {
 }
 
 fn of_saga(delivery: SagaDelivery) -> pb::SagaStep {
-    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum } = delivery;
+    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum, check } = delivery;
     let SagaMessage { saga, step, undo } = message;
     let outputs = outputs.into_iter().map(|SagaOutput { step, output }| pb::SagaOutput { step, output });
     // A shadow has no messages.
@@ -247,6 +247,7 @@ fn of_saga(delivery: SagaDelivery) -> pb::SagaStep {
         repeats_since_ms,
         repeats_until_ms,
         input_checksum,
+        check,
     }
 }
 
@@ -262,6 +263,7 @@ fn to_saga(work: pb::SagaStep) -> SagaDelivery {
         repeats_since_ms,
         repeats_until_ms,
         input_checksum,
+        check,
     } = work;
     let outputs = outputs.into_iter().map(|pb::SagaOutput { step, output }| SagaOutput { step, output });
     let saga = SagaKey { namespace, definition, id, shadow: false };
@@ -274,6 +276,7 @@ fn to_saga(work: pb::SagaStep) -> SagaDelivery {
         repeats_since,
         repeats_until,
         input_checksum,
+        check,
     }
 }
 
@@ -359,6 +362,7 @@ mod tests {
             repeats_since,
             repeats_until,
             input_checksum: 7,
+            check: true,
         };
         let sent = Delivery { saga: Some(step), ..delivery(None) };
         assert_eq!(to_delivery(of_delivery(sent.clone())), Ok(sent));

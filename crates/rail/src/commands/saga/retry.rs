@@ -103,6 +103,7 @@ pub(super) async fn run(client: &Client, args: Retry, format: Format) -> Result<
             selected.extend(restored.into_iter().take(1).chain(others).map(|step| Selected::step(&saga, step)));
         }
     }
+    selection.keep_safe_to_retry(&mut selected);
     if selection.dry_run {
         return selection::show(&selected, "retried", format);
     }

@@ -22,12 +22,14 @@ pub(super) struct Selection {
     pub(super) dry_run: bool,
 }
 
-/// What would have undone a marked saga.
+/// Why a marked saga is halted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Cause {
     Deadline,
     Cancelled,
     Failure,
+    Unproven,
+    Undone,
 }
 
 impl Cause {
@@ -36,6 +38,8 @@ impl Cause {
             Cause::Deadline => "deadline",
             Cause::Cancelled => "cancelled",
             Cause::Failure => "failure",
+            Cause::Unproven => "unproven",
+            Cause::Undone => "undone",
         }
     }
 }
@@ -50,6 +54,20 @@ impl Selection {
     pub(super) fn has(&self, saga: &SagaDetails, step: &StepDetails) -> bool {
         self.code.as_deref().is_none_or(|code| stuck_code(saga, step) == Some(code))
             && (self.cause.is_none() || (step.restored && self.has_cause_of(saga)))
+    }
+
+    /// Takes out the sagas that a retry must not continue unasked, and says so.
+    pub(super) fn keep_safe_to_retry(&self, selected: &mut Vec<Selected>) {
+        let advice = [
+            (Cause::Undone, "the lost cluster has begun to undo them, so cancel them with --force"),
+            (Cause::Unproven, "make sure that none of their steps was undone, then retry them with --cause unproven"),
+        ];
+        for (cause, advice) in advice.into_iter().filter(|_| self.cause != Some(Cause::Unproven)) {
+            let count = selected.extract_if(.., |saga| saga.halted_by.as_deref() == Some(cause.as_str())).count();
+            if count > 0 {
+                output::say(format!("sagas left out as {}: {count}; {advice}", cause.as_str()));
+            }
+        }
     }
 
     /// Whether a saga is stuck after a restore, for the selected cause.
@@ -67,7 +85,7 @@ pub(super) struct Selected {
     pub(super) step: String,
     /// The code with which the step is stuck; empty: it waits for its next attempt.
     code: String,
-    /// What would have undone a saga that is stuck with the code `RESTORED`.
+    /// Why a saga is stuck with the code `RESTORED`.
     halted_by: Option<String>,
 }
 

@@ -55,7 +55,8 @@ impl Unreached {
             let of = if self.sagas == 1 { "one saga".to_owned() } else { format!("{} sagas", self.sagas) };
             output::say(format!(
                 "warning: in {of}, these steps are not reached, and will not be undone: {steps}. If the lost cluster has done one, \
-                 first record that with `rail saga complete`, step by step"
+                 first record that with `rail saga complete`, step by step. From format 12 on, the items of a list are undone all the \
+                 same, unless it is in the output of a step that is not done"
             ));
         }
     }

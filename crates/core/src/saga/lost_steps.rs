@@ -1,0 +1,135 @@
+//! The steps of a [marked](crate::saga::marked) saga that only the earlier cluster may have carried out. A saga that compensates by
+//! itself takes them for unknown, so that they are undone too. If it cannot name them all, it halts.
+
+use crate::condition::{Read, Root};
+use crate::fault::Fault;
+use crate::planted::{Bug, is_planted};
+use crate::query::HaltCause;
+use crate::saga::at::{At, Item};
+use crate::saga::instance::Instance;
+use crate::saga::items::EachRecord;
+use crate::saga::outcome::Effect;
+use crate::saga::steps::Steps;
+use crate::state::Txn;
+
+/// The code with which an inbox rejects a step, or a check, whose undo has begun.
+pub(crate) const STEP_UNDONE: &str = "STEP_UNDONE";
+
+/// The outer steps with an undo that have not ended here.
+#[derive(Default)]
+struct LostSteps {
+    /// Those that have a worker.
+    queued: Steps,
+    /// The lists whose items are known.
+    lists: Steps,
+    /// The lists in an output that is lost.
+    unknown_lists: Steps,
+}
+
+impl Instance {
+    /// The earlier cluster has undone this step, so it was compensating.
+    pub(crate) fn follow_lost_undo(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        // The steps behind this one count too: their undos came first, but may have got stuck.
+        let lost = self.lost_steps(Steps::NONE)?;
+        self.take_for_unknown(txn, lost.queued)?;
+        if !lost.unknown_lists.is_empty() {
+            self.withdraw_checks(txn)?;
+            return self.halt(txn, HaltCause::Undone);
+        }
+        self.compensate_for(txn, at)?;
+        self.add_lost_items(txn, lost.lists, None)
+    }
+
+    /// A required step has had no effect in any cluster. The earlier one may have gone further beside it.
+    pub(crate) fn fail_without_effect(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        let lost = self.lost_steps(Steps::of(at.step) | self.graph.behind(at.outer()))?;
+        if !lost.unknown_lists.is_empty() {
+            return self.halt(txn, HaltCause::Failure);
+        }
+        self.take_for_unknown(txn, lost.queued)?;
+        self.compensate_for(txn, at)?;
+        self.add_lost_items(txn, lost.lists, Some(at))
+    }
+
+    /// An operator records lost steps with their outputs beforehand, but cannot do so for items.
+    pub(crate) fn compensate_by_force(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        let lost = self.lost_steps(Steps::NONE)?;
+        self.compensate(txn)?;
+        self.add_lost_items(txn, lost.lists, None)
+    }
+
+    /// Undoes a skipped step that the earlier cluster may have wanted, because an optional step ended otherwise there.
+    pub(crate) fn undo_lost_fallback(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        // Without proof, the fallback may be all that stands. An operator has decided that.
+        let is_proven = self.is_proving() && self.record.proof.as_ref().is_some_and(|proof| !proof.unproven);
+        if !is_proven || !self.may_be_fallback(at.step) || is_planted(Bug::FallbackKept) {
+            return Ok(());
+        }
+        if !self.step(at.step)?.undo.is_empty() {
+            self.settle_effect(txn, at, Effect::Unknown)?;
+            return self.undo(txn, at);
+        }
+        if self.graph.undoable.has(at.step) { self.lack_proof(txn) } else { Ok(()) }
+    }
+
+    fn may_be_fallback(&self, step: u32) -> bool {
+        let is_of_step = |read: &Read| !matches!(read, Read::Text(Root::Input | Root::Item));
+        let mut earlier = self.graph.visible_to(step).iter().filter_map(|step| self.definition.step(step));
+        self.expressions.when(step).is_some_and(|when| when.reads().iter().any(is_of_step))
+            && earlier.any(|step| step.optional)
+    }
+
+    /// `never_done`: steps that are known to have had no effect.
+    fn lost_steps(&self, never_done: Steps) -> Result<LostSteps, Fault> {
+        let mut lost = LostSteps::default();
+        if !self.is_proving() || is_planted(Bug::LostStepsKept) {
+            return Ok(lost);
+        }
+        let ended = Steps(self.record.done) | Steps(self.record.early);
+        for step in self.graph.undoable.without(ended | never_done).iter() {
+            let source = self.expressions.path(step).and_then(|path| self.source(path));
+            if self.graph.chain(step).is_none() {
+                lost.queued.insert(step);
+            } else if source.is_none_or(|source| ended.has(source)) {
+                lost.lists.insert(step);
+            } else {
+                lost.unknown_lists.insert(step);
+            }
+        }
+        Ok(lost)
+    }
+
+    fn take_for_unknown(&mut self, txn: &Txn<'_>, steps: Steps) -> Result<(), Fault> {
+        steps.iter().try_for_each(|step| self.settle_effect(txn, step.into(), Effect::Unknown).map(drop))
+    }
+
+    /// Lets a saga that has just turned round undo all items of these lists, but nothing from `never_done` on in its item.
+    fn add_lost_items(&mut self, txn: &mut Txn<'_>, lists: Steps, never_done: Option<At>) -> Result<(), Fault> {
+        let begun = self.record.eaches.iter().filter(|each| lists.has(each.step));
+        for item in Vec::from_iter(begun.flat_map(EachRecord::open_items)) {
+            if never_done.is_none_or(|at| at.item != Some(item)) {
+                self.take_item_for_unknown(txn, item)?;
+            }
+        }
+        for step in lists.iter() {
+            // What cannot be read here could not be read there.
+            if self.record.each(step).is_none()
+                && let Ok((source, items)) = self.list(txn, step)?
+                && !items.is_empty()
+            {
+                self.begin_items(txn, step, source, &items)?;
+            }
+            if let Some(each) = self.record.each_mut(step) {
+                each.undoes_all = true;
+            }
+        }
+        Ok(())
+    }
+
+    /// Each step of the item that is not done may have had an effect.
+    pub(crate) fn take_item_for_unknown(&mut self, txn: &Txn<'_>, item: Item) -> Result<(), Fault> {
+        let undoable = self.graph.chain(item.each).map_or(Steps::NONE, |chain| chain.undoable);
+        let steps = undoable.without(self.marks(txn, Some(item))?.done);
+        steps.iter().try_for_each(|step| self.settle_effect(txn, At::inner(step, item), Effect::Unknown).map(drop))
+    }
+}

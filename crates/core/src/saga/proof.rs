@@ -1,0 +1,216 @@
+//! A [marked](crate::saga::marked) saga goes on only on proof that the earlier cluster has undone none of its steps.
+//!
+//! A restore sends a *check* for each done step that has an undo, which a worker answers from its inbox. Sending the step itself again
+//! would repeat its effect where there is no inbox. No step starts while a check is open. A step that is done after the restore needs no
+//! check, since an inbox would have refused it if it were undone. Any step for which no inbox speaks halts the saga as unproven.
+
+use crate::fault::Fault;
+use crate::feature::Feature;
+use crate::limits;
+use crate::planted::{Bug, is_planted};
+use crate::query::{HaltCause, SagaEventKind, SagaPhase};
+use crate::saga::at::{At, Item};
+use crate::saga::clock;
+use crate::saga::instance::{Instance, OpenStep, SagaRecord};
+use crate::saga::lost_steps::STEP_UNDONE;
+use crate::saga::message::{self, Work};
+use crate::saga::outcome::Effect;
+use crate::saga::timeline::Why;
+use crate::state::Txn;
+
+/// What a saga has found out since the last restore.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct ProofRecord {
+    /// The open checks. If there is none, none is left to send.
+    #[prost(message, repeated, tag = "1")]
+    pub checks: Vec<OpenStep>,
+    /// The first outer step whose checks are not all sent.
+    #[prost(uint32, tag = "2")]
+    next_step: u32,
+    /// The first such item of that step.
+    #[prost(uint32, tag = "3")]
+    next_index: u32,
+    /// Whether a done step has no proof.
+    #[prost(bool, tag = "4")]
+    pub unproven: bool,
+    /// Whether an operator has vouched for all steps without proof.
+    #[prost(bool, tag = "5")]
+    vouched: bool,
+    /// Whether a worker has received the pivot.
+    #[prost(bool, tag = "6")]
+    pub pivot_leased: bool,
+}
+
+impl SagaRecord {
+    /// Its open checks.
+    pub(crate) fn checks(&self) -> &[OpenStep] {
+        self.proof.as_ref().map_or(&[], |proof| &proof.checks)
+    }
+
+    /// The open check of a step.
+    pub(crate) fn check(&self, at: At) -> Option<&OpenStep> {
+        self.checks().iter().find(|check| check.at() == at)
+    }
+
+    /// The same, to change it.
+    pub(crate) fn check_mut(&mut self, at: At) -> Option<&mut OpenStep> {
+        self.proof.as_mut()?.checks.iter_mut().find(|check| check.at() == at)
+    }
+
+    /// Whether open checks keep it from going on.
+    pub(crate) fn awaits_checks(&self) -> bool {
+        !self.checks().is_empty() && !is_planted(Bug::CheckNotAwaited)
+    }
+}
+
+impl Instance {
+    /// Whether it goes on only on proof.
+    pub(crate) fn is_proving(&self) -> bool {
+        self.record.proof.is_some() && self.record.phase == i32::from(SagaPhase::Running) && !self.has_passed_pivot()
+    }
+
+    /// Whether only the earlier cluster has begun the pivot. It may have failed there, and a cancel may have been confirmed since.
+    pub(crate) fn has_lost_pivot(&self) -> bool {
+        self.is_proving()
+            && self.record.pivot_begun
+            && self.record.proof.as_ref().is_some_and(|proof| !proof.pivot_leased)
+    }
+
+    /// Forgets all earlier proof, sends the first checks, and takes back the steps that must wait for them.
+    pub(crate) fn begin_proof(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        let is_decided = self.record.halt_cause() == Some(HaltCause::Undone);
+        if !txn.header.has(Feature::StepChecks) || self.record.key.shadow || is_decided {
+            return Ok(());
+        }
+        self.withdraw_checks(txn)?;
+        self.record.proof = Some(ProofRecord::default());
+        self.send_checks(txn)?;
+        if self.record.checks().is_empty() || is_planted(Bug::OpenStepKept) {
+            return Ok(());
+        }
+        for open in self.record.open.clone().into_iter().filter(|open| !open.undo && !open.stuck) {
+            if let Some(place) = &open.message {
+                message::abandon(txn, place)?;
+                self.settle_effect(txn, open.at(), Effect::Unknown)?;
+            }
+            // Other signals and pauses keep their clocks.
+            if open.message.is_some() || self.graph.pivot.has(open.step) {
+                self.close(txn, open.at())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends as many checks as may be open.
+    fn send_checks(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        let Some(mut proof) = self.record.proof.take() else { return Ok(()) };
+        while proof.checks.len() < limits::SAGA_OPEN_CHECKS && self.definition.step(proof.next_step).is_some() {
+            for at in self.next_to_check(txn, &mut proof)? {
+                proof.checks.push(self.send_check(txn, at)?);
+            }
+        }
+        self.record.proof = Some(proof);
+        Ok(())
+    }
+
+    /// Moves on by one outer step or one item, and returns what needs proof there.
+    fn next_to_check(&self, txn: &Txn<'_>, proof: &mut ProofRecord) -> Result<Vec<At>, Fault> {
+        let (step, index) = (proof.next_step, proof.next_index);
+        let each = self.record.each(step).filter(|each| index < each.count && !is_planted(Bug::ItemsUnchecked));
+        let Some((each, chain)) = each.zip(self.graph.chain(step)) else {
+            (proof.next_step, proof.next_index) = (step.saturating_add(1), 0);
+            let is_needed = self.record.marks().succeeded().has(step) && !self.step(step)?.undo.is_empty();
+            return Ok(Vec::from_iter(is_needed.then_some(step.into())));
+        };
+        proof.next_index = index.saturating_add(1);
+        if !each.awaits_undo(index) && !each.open.contains(&index) {
+            return Ok(Vec::new());
+        }
+        let item = Item { each: step, index };
+        let steps = self.marks(txn, Some(item))?.succeeded() & chain.undoable;
+        Ok(steps.iter().map(|step| At::inner(step, item)).collect())
+    }
+
+    /// A check has as much time as an undo, so that workers which start late still answer it.
+    fn send_check(&mut self, txn: &mut Txn<'_>, at: At) -> Result<OpenStep, Fault> {
+        let own_key = self.own_key(txn, at)?.unwrap_or_default();
+        let message = Some(message::send(txn, self, at, Work::Check, own_key.as_deref())?.into());
+        let until_lease_ms = txn.header.lease_ms.saturating_add(self.review_after_ms());
+        let check = OpenStep { message, until_lease_ms, ..OpenStep::new(txn, at, false) };
+        clock::set_limit(txn, self.number, &check);
+        Ok(check)
+    }
+
+    /// The message of a check has ended, with an ack or a failure.
+    pub(crate) fn end_check(&mut self, txn: &mut Txn<'_>, at: At, answer: Result<(), Why<'_>>) -> Result<(), Fault> {
+        let Some(proof) = &mut self.record.proof else { return Ok(()) };
+        for check in proof.checks.extract_if(.., |check| check.at() == at) {
+            clock::drop_timers(txn, self.number, &check);
+        }
+        match answer {
+            Ok(()) => {}
+            Err(why) if why.code == STEP_UNDONE => {
+                self.note(txn, SagaEventKind::StepFailed, Some(at), why);
+                return self.follow_lost_undo(txn, at);
+            }
+            Err(_) => proof.unproven |= !is_planted(Bug::FailedCheckProves),
+        }
+        self.send_checks(txn)?;
+        if self.record.checks().is_empty() {
+            self.end_deferrals(txn, None)?;
+        }
+        self.halt_if_unproven(txn)
+    }
+
+    /// Ends the open checks, whose answers no longer matter.
+    pub(crate) fn withdraw_checks(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        for check in self.record.proof.iter_mut().flat_map(|proof| std::mem::take(&mut proof.checks)) {
+            clock::drop_timers(txn, self.number, &check);
+            check.message.map_or(Ok(()), |place| message::abandon(txn, &place))?;
+        }
+        Ok(())
+    }
+
+    /// A step has ended, and no inbox has said so. A partner answers a repeated key with its old result, even after the undo.
+    pub(crate) fn note_unproven(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        let needs_proof = self.is_proving() && !self.step(at.step)?.undo.is_empty();
+        if needs_proof && self.marks(txn, at.item)?.succeeded().has(at.step) { self.lack_proof(txn) } else { Ok(()) }
+    }
+
+    /// No inbox can say what the earlier cluster has done with one of its steps.
+    pub(crate) fn lack_proof(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        if let Some(proof) = &mut self.record.proof {
+            proof.unproven = true;
+        }
+        self.halt_if_unproven(txn)
+    }
+
+    /// Whether an optional step that has ended so must not be undone unasked: the earlier cluster may have completed the saga with it.
+    pub(crate) fn keeps_in_doubt(&self, at: At, effect: Effect) -> Result<bool, Fault> {
+        Ok(matches!(effect, Effect::None | Effect::Unknown)
+            && self.is_proving()
+            && !self.step(at.step)?.undo.is_empty()
+            && !is_planted(Bug::SilenceUndoes))
+    }
+
+    /// An operator continues it, which answers only the cause of its halt. Open checks go on, since an inbox may know better.
+    pub(crate) fn note_retry(&mut self) {
+        let cause = self.record.halt_cause();
+        if let Some(proof) = &mut self.record.proof {
+            proof.vouched |= cause == Some(HaltCause::Unproven) || is_planted(Bug::AnyRetryVouches);
+        }
+    }
+
+    /// Halts it if a step lacks proof. An earlier halt keeps its cause, so that a retry which is meant for that cause vouches for nothing.
+    pub(crate) fn halt_if_unproven(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        if self.is_unproven() && self.record.halt_cause().is_none() {
+            self.halt(txn, HaltCause::Unproven)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn is_unproven(&self) -> bool {
+        self.record.proof.as_ref().is_some_and(|proof| proof.unproven && !proof.vouched)
+    }
+}
