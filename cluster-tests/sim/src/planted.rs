@@ -61,7 +61,9 @@ fn plant(bug: Bug) -> Result<(), String> {
 /// The bugs that are hunted here. Those of the steps of sagas, dead letters, singletons, dependencies, keys and restores are left
 /// to the tests of `core`.
 fn bugs() -> Vec<Bug> {
-    let elsewhere = [Bug::OF_SAGAS, Bug::OF_SCRIPTS, Bug::OF_DEPENDENCIES, Bug::OF_KEYS, Bug::OF_RESTORES].concat();
+    let elsewhere =
+        [Bug::OF_SAGAS, Bug::OF_SCRIPTS, Bug::OF_DEPENDENCIES, Bug::OF_KEYS, Bug::OF_RESTORES, Bug::OF_LOST_TAILS]
+            .concat();
     Bug::ALL.iter().copied().filter(|bug| !elsewhere.contains(bug)).collect()
 }
 

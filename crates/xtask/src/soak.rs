@@ -3,7 +3,7 @@
 use std::process::{Command, ExitCode};
 
 use crate::report::Report;
-use crate::workspace::{Workspace, at_low_priority};
+use crate::workspace::{Workspace, at_low_priority, built};
 use crate::{chaos, interop, kubernetes, peers, planted, sdks, sim, upgrade};
 
 /// The help text.
@@ -14,6 +14,7 @@ counts as one, except for interop, sdks and shops, whose tests are counted. The 
   seeds       the seeds that once found something, and 200 more  (cargo xtask sim --seeds 200)
   matrix      a power cut at each point of each ack of a saga    (cargo xtask sim matrix)
   planted     each planted bug must be caught by a seed          (cargo xtask planted)
+  lost-tail   300,000 orders in logs that lose their tails       (crates/core/tests/lost_tail)
   drills      every drill, with a few rounds of its fault        (cargo xtask chaos --short)
   interop     other projects' clients, also while leaders die    (cargo xtask interop --kill-leader 10s)
   sdks        kills, tutorials, QuickCart, the releases' tests   (cargo xtask sdks TASK)
@@ -22,11 +23,22 @@ counts as one, except for interop, sdks and shops, whose tests are counted. The 
   upgrade     from each release: forward, back, forward again    (cargo xtask upgrade)
   kubernetes  the chart on a real Kubernetes, under load         (cargo xtask kubernetes)
 
-The first three are simulated, and run at low priority beside the others. The commands in brackets can run longer.
+The first four are simulated, and run at low priority beside the others. The commands in brackets can run longer.
 ";
 
-const CAMPAIGNS: [&str; 10] =
-    ["seeds", "matrix", "planted", "drills", "interop", "sdks", "shops", "flash-sale", "upgrade", "kubernetes"];
+const CAMPAIGNS: [&str; 11] = [
+    "seeds",
+    "matrix",
+    "planted",
+    "lost-tail",
+    "drills",
+    "interop",
+    "sdks",
+    "shops",
+    "flash-sale",
+    "upgrade",
+    "kubernetes",
+];
 
 /// Runs the campaigns that `args` name, or all, and prints the summary line.
 pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
@@ -48,7 +60,8 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
     let hunt = chosen.contains(&"planted").then(|| planted::hunt(workspace)).transpose()?;
     let seeds = chosen.contains(&"seeds").then(|| sim(&["--seeds", "200"])).transpose()?;
     let matrix = chosen.contains(&"matrix").then(|| sim(&["matrix"])).transpose()?;
-    let simulated = [("seeds", seeds), ("matrix", matrix), ("planted", hunt)];
+    let lost_tail = chosen.contains(&"lost-tail").then(|| lost_tail(workspace)).transpose()?;
+    let simulated = [("seeds", seeds), ("matrix", matrix), ("planted", hunt), ("lost-tail", lost_tail)];
     let mut report = Report::default();
     std::thread::scope(|scope| {
         let beside = scope.spawn(|| {
@@ -82,6 +95,15 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         beside.join().map(|beside| report.add(beside)).map_err(|_| "expected the simulations to end".to_owned())
     })?;
     Ok(report.finish())
+}
+
+/// The tests of `core` that cut the log, with more seeds.
+fn lost_tail(workspace: &Workspace) -> Result<Command, String> {
+    let mut build = workspace.cargo("test");
+    build.args(["--workspace", "--no-run", "--test", "rules", "--message-format", "json-render-diagnostics"]);
+    let mut command = workspace.command(built(&mut build, "rules")?);
+    command.args(["lost_tail::", "--nocapture"]).env("TICKETRAIL_CASES", "100000");
+    Ok(command)
 }
 
 /// The campaigns that `args` name; all, if they name none.

@@ -18,7 +18,7 @@ pub(crate) fn plant_named() {
 }
 
 /// Whether a test passes in a process of its own.
-fn passes(test: &str, bug: Option<Bug>) -> std::io::Result<bool> {
+pub(crate) fn passes(test: &str, bug: Option<Bug>) -> std::io::Result<bool> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args([test, "--exact"]).env_remove(VARIABLE).stdin(Stdio::null());
     if let Some(bug) = bug {

@@ -1,0 +1,184 @@
+//! A state with one order, and the log whose tail it can lose.
+
+use bytes::Bytes;
+use ticketrail_core::command::{
+    Command, Commit, CreateQueue, Expire, ExpiredLease, InitCluster, PutSaga, QueueRef, Receive, SagaChange,
+    SagaDefinition, SagaKey, SagaVerb, Tick, UseFormat,
+};
+use ticketrail_core::query::{Delivery, Filter, MessageState, SagaInfo};
+use ticketrail_core::reply::SagaOutcome;
+use ticketrail_core::{
+    Answer, Answered, Entry, LogPosition, MemView, Query, Rejection, Request, RestoreStep, Timestamp, WriteSet, answer,
+    apply, invariants, limits, mark_sagas, raise_format, replace_secret, start_numbers,
+};
+
+use super::Outcome;
+use crate::harness::equal;
+use crate::words::MORNING;
+
+/// The queue to which each handler's commit sends a message.
+pub(super) const RECEIPTS: &str = "receipts";
+pub(super) const LEASE_MS: u64 = 5_000;
+
+pub(super) fn queue(name: &str) -> QueueRef {
+    QueueRef { namespace: "shop".into(), name: name.into() }
+}
+
+fn order() -> SagaKey {
+    SagaKey { namespace: "shop".into(), definition: "order".into(), id: "o-1".into(), shadow: false }
+}
+
+pub(super) struct Cluster {
+    view: MemView,
+    /// The position of the last entry.
+    at: LogPosition,
+    now_ms: u64,
+    /// The state that cannot be lost, and the writes of each later entry.
+    base: MemView,
+    log: Vec<WriteSet>,
+    /// What has happened, with the index of the last entry at that moment.
+    pub(super) transcript: Vec<String>,
+}
+
+impl Cluster {
+    pub(super) fn new(definition: &SagaDefinition) -> Outcome<Self> {
+        let (view, base, at) = (MemView::new(), MemView::new(), LogPosition { term: 1, index: 0 });
+        let mut cluster = Self { view, at, now_ms: MORNING, base, log: Vec::new(), transcript: Vec::new() };
+        cluster.must(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), ..InitCluster::default() }))?;
+        cluster.must(Command::UseFormat(UseFormat::newest()))?;
+        let queues = definition.steps.iter().flat_map(|step| [step.queue.as_str(), step.undo.as_str()]);
+        for name in queues.filter(|name| !name.is_empty()).chain([RECEIPTS]) {
+            let create = CreateQueue { queue: Some(queue(name)), settings: Some(Default::default()) };
+            cluster.must(Command::CreateQueue(create))?;
+        }
+        cluster.must(Command::PutSaga(PutSaga { namespace: "shop".into(), definition: Some(definition.clone()) }))?;
+        cluster.take_base();
+        Ok(cluster)
+    }
+
+    fn take_base(&mut self) {
+        self.base = self.view.clone();
+        self.log.clear();
+    }
+
+    pub(super) fn tell(&mut self, what: &str) {
+        self.transcript.push(format!("{:>4} {what}", self.at.index));
+    }
+
+    /// Applies a command as one entry.
+    pub(super) fn play(&mut self, command: Command) -> Outcome<Result<Option<Answered>, Rejection>> {
+        self.at.index += 1;
+        self.now_ms += 1;
+        let entry = Entry::new(Timestamp(self.now_ms), vec![Request::anonymous(command)]);
+        let mut outcome = apply(&self.view, self.at, &entry)?;
+        self.view.commit(&outcome.writes);
+        self.log.push(outcome.writes);
+        Ok(outcome.replies.pop().ok_or("expected a reply")?.map(|reply| reply.answered))
+    }
+
+    fn must(&mut self, command: Command) -> Outcome<Option<Answered>> {
+        Ok(self.play(command)?.map_err(|refusal| format!("expected no refusal, but got {refusal:?}"))?)
+    }
+
+    /// Changes the order. `None`: that is refused.
+    pub(super) fn change(&mut self, what: &str, verb: SagaVerb) -> Outcome<Option<SagaOutcome>> {
+        let saga = vec![SagaChange { saga: Some(order()), verb: Some(verb) }];
+        let answered = self.play(Command::Commit(Commit { saga, atomic: true, ..Commit::default() }))?;
+        self.tell(&format!("{what}{}", if answered.is_ok() { "" } else { ", refused" }));
+        let Ok(Some(Answered::Committed(mut committed))) = answered else { return Ok(None) };
+        Ok(committed.sagas.pop().and_then(|result| result.outcome))
+    }
+
+    pub(super) fn receive(&mut self, queues: Vec<QueueRef>, answers_checks: bool) -> Outcome<Option<Delivery>> {
+        let receive = Receive { queues, max: 1, lease_ms: LEASE_MS, answers_checks, ..Receive::default() };
+        let Some(Answered::Received(received)) = self.must(Command::Receive(receive))? else {
+            return Err("expected the answer to a receive".into());
+        };
+        let Answer::Deliveries(mut deliveries) = answer(&self.view, &Query::Deliver(received))? else {
+            return Err("expected deliveries".into());
+        };
+        Ok(deliveries.pop())
+    }
+
+    /// Time passes, and the leader ends what is over.
+    pub(super) fn wait(&mut self, ms: u64) -> Outcome<()> {
+        let until_ms = self.now_ms + ms;
+        while self.now_ms < until_ms {
+            self.now_ms = until_ms.min(self.now_ms + limits::CLOCK_STEP_MS);
+            self.must(Command::Tick(Tick {}))?;
+        }
+        let leases = answer(&self.view, &Query::Leases { after: None, limit: 100 })?;
+        let (Answer::Leases(leases), Answer::Clock(clock)) = (leases, answer(&self.view, &Query::Clock)?) else {
+            return Err("expected the leases and the clock".into());
+        };
+        for lease in leases.into_iter().filter(|lease| lease.deadline <= clock.lease) {
+            let (queue, sequence, granted_index) = (lease.queue.0, lease.sequence, lease.granted_index);
+            self.must(Command::Expire(Expire { leases: vec![ExpiredLease { queue, sequence, granted_index }] }))?;
+        }
+        self.tell(&format!("{ms} ms pass"));
+        Ok(())
+    }
+
+    pub(super) fn saga(&self) -> Outcome<Option<Box<SagaInfo>>> {
+        let Answer::Saga(saga) = answer(&self.view, &Query::Saga { saga: order(), with_payloads: false })? else {
+            return Err("expected a saga".into());
+        };
+        Ok(saga)
+    }
+
+    pub(super) fn receipts(&self) -> Outcome<Vec<Bytes>> {
+        let (state, after, filter) = (MessageState::Ready, Bytes::new(), Filter::default());
+        let peek = Query::Peek { queue: queue(RECEIPTS), state, after, limit: 100, filter };
+        let Answer::Messages(Some(page)) = answer(&self.view, &peek)? else { return Err("expected receipts".into()) };
+        Ok(page.messages.into_iter().map(|message| message.content.body).collect())
+    }
+
+    pub(super) fn check_records(&self) -> Outcome<()> {
+        Ok(invariants::check_all(&self.view)?)
+    }
+
+    /// How many entries can be lost.
+    pub(super) fn tail(&self) -> usize {
+        self.log.len()
+    }
+
+    /// Forgets the last entries.
+    pub(super) fn lose(&mut self, entries: usize) {
+        self.view = self.base.clone();
+        for writes in &self.log[..self.log.len() - entries] {
+            self.view.commit(writes);
+        }
+        self.at.index -= entries as u64;
+        self.tell("=== all later entries are lost");
+    }
+
+    /// Takes the steps of `raft::restore` in `node`. Returns whether the order is listed as marked.
+    pub(super) fn restore(&mut self, outage_ms: u64) -> Outcome<bool> {
+        let now = Timestamp(self.now_ms + outage_ms);
+        self.view.commit(&raise_format(&self.view)?);
+        self.view.commit(&start_numbers(&self.view, now)?.map_err(|error| format!("{error:?}"))?);
+        let (mut is_listed, mut from) = (false, Some(Bytes::new()));
+        while let Some(key) = from {
+            let part = mark_sagas(&self.view, &key, 100, now)?;
+            self.view.commit(&part.writes);
+            is_listed |= !part.sagas.is_empty();
+            from = part.next;
+        }
+        // No time passes in a restore.
+        let Answer::Clock(clock) = answer(&self.view, &Query::Clock)? else { return Err("expected the clock".into()) };
+        let leases = |view: &MemView| RestoreStep::EndLeases.commands(view, &Bytes::new(), 100);
+        let requests = leases(&self.view)?.requests;
+        if !requests.is_empty() {
+            self.at.index += 1;
+            self.view.commit(&apply(&self.view, self.at, &Entry::new(clock.cluster, requests))?.writes);
+        }
+        equal("leases after a restore", &0, &leases(&self.view)?.requests.len())?;
+        self.at.term += 1;
+        self.view.commit(&replace_secret([self.at.term as u8; 32]));
+        self.now_ms = now.0;
+        self.take_base();
+        self.tell(&format!("restored {outage_ms} ms later"));
+        self.check_records()?;
+        Ok(is_listed)
+    }
+}

@@ -1,0 +1,73 @@
+//! What must hold of each order in the end.
+
+use std::collections::BTreeSet;
+
+use ticketrail_core::command::SagaStep;
+use ticketrail_core::query::{HaltCause, SagaPhase};
+
+use super::shapes::{self, PAYMENTS, SHIP};
+use super::shop::Account;
+use super::story::Story;
+use super::{Inboxes, Outcome};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rule {
+    /// No order is both refunded and shipped.
+    ShippedIsPaid,
+    ChargedOnce,
+    /// No order that is undone is left charged.
+    UndoneIsRefunded,
+    /// No order ships whose cancel was confirmed.
+    CancelHolds,
+    /// The cluster has each handler's commit at most once.
+    CommittedOnce,
+    /// A restore lists each saga whose outcome is still open.
+    Listed,
+    /// Where all workers have inboxes and answer, nobody is asked for proof.
+    InboxesSuffice,
+    /// Each saga ends, and completes exactly if its order has shipped.
+    EndsAsInLedger,
+}
+
+impl Story {
+    /// An order without a pivot ships when its saga completes.
+    pub(super) fn has_shipped(&self) -> bool {
+        let has_step = self.definition.steps.iter().any(|step| step.name == SHIP);
+        if has_step { self.shop.account(SHIP).stands() } else { self.has_completed }
+    }
+
+    pub(super) fn accounts(&self) -> impl Iterator<Item = (&SagaStep, Account)> {
+        let steps = self.definition.steps.iter();
+        steps.flat_map(move |step| shapes::names(step).into_iter().map(move |name| (step, self.shop.account(&name))))
+    }
+
+    /// How many of the two ways to pay are charged.
+    pub(super) fn payments(&self) -> usize {
+        PAYMENTS.iter().filter(|step| self.shop.account(step).stands()).count()
+    }
+
+    /// Notes the rules that are broken.
+    pub(super) fn judge(&mut self, inboxes: Inboxes) -> Outcome<()> {
+        self.has_ended()?;
+        let (phase, receipts) = (self.cluster.saga()?.ok_or("expected a saga")?.phase, self.cluster.receipts()?);
+        let has_shipped = self.has_shipped();
+        let costs = || self.accounts().filter(|(step, _)| !step.undo.is_empty());
+        let payments = if self.is_corrected { 1 } else { self.payments() };
+        let is_paid = costs().all(|(step, account)| {
+            if PAYMENTS.contains(&step.name.as_str()) { payments > 0 } else { step.optional || account.stands() }
+        });
+        let can_prove = inboxes == Inboxes::All && !self.has_later_faults;
+        let rules = [
+            (Rule::ShippedIsPaid, !has_shipped || is_paid),
+            (Rule::ChargedOnce, payments <= 1 && self.accounts().all(|(_, account)| account.charges <= 1)),
+            (Rule::UndoneIsRefunded, phase != SagaPhase::Compensated || !costs().any(|(_, account)| account.stands())),
+            (Rule::CancelHolds, !(self.is_cancelled && has_shipped)),
+            (Rule::CommittedOnce, receipts.iter().collect::<BTreeSet<_>>().len() == receipts.len()),
+            (Rule::InboxesSuffice, !(can_prove && self.lookups.contains(&HaltCause::Unproven))),
+            (Rule::EndsAsInLedger, phase == if has_shipped { SagaPhase::Completed } else { SagaPhase::Compensated }),
+        ];
+        self.broken.extend(rules.into_iter().filter(|(_, holds)| !holds).map(|(rule, _)| rule));
+        self.cluster.tell(&format!("{phase:?}; {:?}", self.shop));
+        Ok(())
+    }
+}

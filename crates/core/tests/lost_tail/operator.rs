@@ -1,0 +1,62 @@
+//! The operator, who follows `docs/runbooks/region-gone.md`. They see the list of stuck sagas, and the ledgers only after a counted lookup.
+
+use bytes::Bytes;
+use ticketrail_core::command::{CancelSaga, CompleteStep, RetryStep, SagaVerb, StepResult};
+use ticketrail_core::query::{HaltCause, SagaInfo, SagaStepState};
+
+use super::Outcome;
+use super::shapes::PAYMENTS;
+use super::story::Story;
+
+impl Story {
+    /// Decides the order if it is stuck.
+    pub(super) fn operate(&mut self) -> Outcome<()> {
+        let Some(saga) = self.cluster.saga()? else { return Ok(()) };
+        let stuck = saga.current.iter().filter(|step| step.state == SagaStepState::Stuck);
+        let Some(step) = stuck.max_by_key(|step| step.restored) else { return Ok(()) };
+        let cause = saga.halted_by.filter(|_| step.restored);
+        let goes_on = match cause {
+            None | Some(HaltCause::Deadline) => true,
+            Some(cause) => self.look_up(cause),
+        };
+        let (what, verb) = if goes_on {
+            ("retry", SagaVerb::Retry(RetryStep { step: step.name.clone(), ..RetryStep::default() }))
+        } else {
+            self.record_lost_steps(&saga)?;
+            ("cancel by force", SagaVerb::Cancel(CancelSaga { force: true, ..CancelSaga::default() }))
+        };
+        self.cluster.change(&format!("stuck at {}, halted by {cause:?}: {what}", step.name), verb).map(drop)
+    }
+
+    /// Whether the ledgers say that the order is to go on.
+    fn look_up(&mut self, cause: HaltCause) -> bool {
+        self.lookups.insert(cause);
+        self.has_shipped()
+            || match cause {
+                HaltCause::Cancelled | HaltCause::Undone => false,
+                HaltCause::Unproven => !self.accounts().any(|(_, account)| account.is_refunded),
+                // Either is safe.
+                HaltCause::Deadline | HaltCause::Failure => self.dice.one_in(2),
+            }
+    }
+
+    /// Without an inbox, nothing tells a saga how its optional step ended in a lost cluster, so it may take the other branch. The
+    /// runbook has the person who vouched for such an order look at it again.
+    pub(super) fn correct_payments(&mut self) {
+        let looks_again = self.lacks_inbox(PAYMENTS[0]) && self.lookups.contains(&HaltCause::Unproven);
+        self.is_corrected = looks_again && self.has_shipped() && self.payments() != 1;
+    }
+
+    /// Completes the outer steps that only a lost cluster has done, so that a cancel by force undoes them.
+    fn record_lost_steps(&mut self, saga: &SagaInfo) -> Outcome<()> {
+        for step in &saga.steps {
+            let is_open = matches!(step.state, SagaStepState::Pending | SagaStepState::Stuck);
+            if is_open && self.shop.account(&step.name).stands() {
+                let result = Some(StepResult::Done(Bytes::new()));
+                let complete = CompleteStep { step: step.name.clone(), result, ..CompleteStep::default() };
+                self.cluster.change(&format!("complete {}", step.name), SagaVerb::Complete(complete))?;
+            }
+        }
+        Ok(())
+    }
+}
