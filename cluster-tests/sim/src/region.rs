@@ -3,7 +3,7 @@
 //!
 //! - an archiver reads only applied entries, and each replayed state has the live replica's digest;
 //! - each time that the archive reports can be restored, with all writes that were acknowledged before it;
-//! - no order that has shipped is undone.
+//! - no order that has shipped is undone, and none that was undone ships.
 //!
 //! The parts: `source`: the cluster, as an archiver reads it; `replica`: states in memory; `probe`: writes with known times; `daemons`:
 //! the archivers and the standby.
@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use ticketrail_archive::simulation::Faults;
+use ticketrail_core::query::SagaPhase;
 use ticketrail_history::Recorder;
 
 use self::daemons::Daemons;
@@ -30,7 +31,7 @@ use crate::options::Options;
 use crate::place::EPOCH_MS;
 use crate::rng::Rng;
 use crate::run::{FOUNDED, Verdict, is_level, is_whole, positions};
-use crate::sagas::{Sagas, phase};
+use crate::sagas::{REFUSED, Sagas, phase};
 use crate::trace::Trace;
 use crate::truth::Truth;
 use crate::world::World;
@@ -108,8 +109,12 @@ fn until(world: &mut World<'_>, what: &str, done: impl FnMut(&mut World<'_>) -> 
     }
 }
 
+/// Some of the last orders find no courier, so they are undone in the time that may be lost.
 fn order(sagas: &mut Sagas, numbers: std::ops::Range<usize>) {
-    numbers.for_each(|number| sagas.order(DEFINITIONS[number % DEFINITIONS.len()], format!("o-{number}")));
+    for number in numbers {
+        let kind = if number >= ORDERS.0 && number.is_multiple_of(3) { REFUSED } else { "" };
+        sagas.order(DEFINITIONS[number % DEFINITIONS.len()], format!("o-{number}{kind}"));
+    }
 }
 
 /// Runs the first region to its end. Returns the states of the promoted standby, and the orders.
@@ -165,6 +170,12 @@ fn lose(world: &mut World<'_>, judge: &Judge) -> Result<(States, Sagas), String>
             judge.count("orders started and shipped in the lost time", 1);
         }
     }
+    for saga in sagas.undone() {
+        let phase = phase(&restored, &saga.definition, &saga.id).map_err(|fault| fault.to_string())?;
+        if phase.is_none_or(|phase| phase == SagaPhase::Running) {
+            judge.count("orders undone in the lost time", 1);
+        }
+    }
     sagas.breaches().into_iter().for_each(|text| judge.breach(text));
     Ok((states, sagas))
 }
@@ -176,7 +187,7 @@ fn take_over(world: &mut World<'_>, lost: &Sagas, judge: &Judge) -> Result<(), S
     (1..3).for_each(|at| world.start(at));
     until(world, "three voters", |world| is_whole(world))?;
     let sagas = lost.resend(world);
-    until(world, "the shipped orders to end", |_| sagas.have_ended())?;
+    until(world, "the orders to end", |_| sagas.have_ended())?;
     until(world, "level replicas", |world| is_level(world))?;
     sagas.breaches().into_iter().chain(checks::replicas(world)).for_each(|text| judge.breach(text));
     Ok(())

@@ -75,6 +75,8 @@ struct Shared {
     trace: Trace,
     /// Whether the faults are over. Then the workers do their work.
     calm: Arc<AtomicBool>,
+    /// Whether the cluster continues a lost one. Its couriers refuse no order.
+    has_taken_over: bool,
     /// The sagas to start.
     orders: Arc<Orders>,
     /// The sagas that have ended, or that no operator can help.
@@ -130,13 +132,15 @@ pub struct Sagas {
 impl Sagas {
     /// Starts the workers.
     pub fn start(world: &mut World<'_>) -> Self {
-        Self::start_with(world, Ledger::default())
+        Self::start_with(world, None)
     }
 
-    fn start_with(world: &mut World<'_>, ledger: Ledger) -> Self {
+    /// `survived`: the ledger of a lost cluster's workers.
+    fn start_with(world: &mut World<'_>, survived: Option<Ledger>) -> Self {
         let shared = Shared {
             nodes: Nodes::of(world, HOST),
-            ledger,
+            has_taken_over: survived.is_some(),
+            ledger: survived.unwrap_or_default(),
             trace: world.trace.clone(),
             calm: Arc::default(),
             orders: Arc::default(),

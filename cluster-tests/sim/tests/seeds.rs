@@ -27,7 +27,13 @@ fn thirty_seeds_break_nothing() {
 #[test]
 fn the_loss_of_a_region_breaks_nothing() {
     let told = sim(&["--region", "--seeds", "6", "--no-regressions"]);
-    for met in ["gaps", "digests compared", "writes lost", "orders started and shipped in the lost time"] {
+    for met in [
+        "gaps",
+        "digests compared",
+        "writes lost",
+        "orders started and shipped in the lost time",
+        "orders undone in the lost time",
+    ] {
         assert!(told.contains(&format!("region: {met}: ")), "{told}");
     }
     let told = sim(&["planted", "--bug", "unapplied-archived", "--bug", "gap-crossed", "--bug", "resent-unmarked"]);

@@ -76,6 +76,7 @@ impl Participant {
             more_queues: more_queues.into(),
             max_messages: 1,
             later_steps_first: first.is_multiple_of(2),
+            answers_checks: true,
             wait: Some(duration(WAIT)),
             lease: Some(duration(self.lease)),
             ..v1::ReceiveRequest::default()
@@ -86,10 +87,13 @@ impl Participant {
     }
 
     async fn carry_out(&mut self, delivery: v1::Delivery) {
-        let Some(v1::SagaDelivery { saga: Some(saga), step, undo, .. }) = delivery.saga else {
+        let Some(v1::SagaDelivery { saga: Some(saga), step, undo, check, .. }) = delivery.saga else {
             return self.shared.wrong(format!("expected a message of a saga, but got {:?}", delivery.message));
         };
         let of = (saga.id, step);
+        if check {
+            return self.answer_check(&of, delivery.lease_token).await;
+        }
         self.check(&of, undo, delivery.message.as_ref().map_or(&[], |message| &message.body));
         let fate = if undo { self.fate() } else { self.fate_of_step(&of, delivery.receive_count) };
         let what = if undo { "undo" } else { "do" };
@@ -115,6 +119,18 @@ impl Participant {
             }
             None => pass_async(AGAIN).await,
         }
+    }
+
+    /// Tells a restored cluster whether a step still stands.
+    async fn answer_check(&mut self, of: &Of, lease_token: Bytes) {
+        let page = self.shared.ledger.page(of);
+        let verdict = match (page.barred, page.in_force) {
+            (true, _) => reject("STEP_UNDONE"),
+            (false, true) => Verdict::Ack(v1::Ack::default()),
+            (false, false) => reject("NO_RECORD"),
+        };
+        self.shared.tell(format_args!("check {of:?}: {verdict:?}"));
+        self.settle(None, lease_token, verdict).await;
     }
 
     /// Extends the lease of overdue work once. If the saga has withdrawn the step, the lease then outlives it.
@@ -189,7 +205,7 @@ impl Participant {
         if is_declined(of) {
             return if receive_count == 1 { Fate::Fails } else { Fate::Declines };
         }
-        if is_refused(of) {
+        if is_refused(of) && !self.shared.has_taken_over {
             return Fate::Rejects;
         }
         let fate = self.fate();

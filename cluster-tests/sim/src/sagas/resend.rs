@@ -1,5 +1,5 @@
 //! The orders of a lost cluster, in the one that has taken over. Each start is resent, and each order is then cancelled, as by a job
-//! that finds it overdue. No order that has shipped may be undone.
+//! that finds it overdue. No order that has shipped may be undone, and none that was undone may ship, although the operator retries all.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,6 +18,7 @@ use crate::world::World;
 const HOST: &str = "resend";
 /// The queue of the pivots.
 const COURIER: &str = "courier";
+const UNDOABLE: [&str; 3] = ["reserve", "pay", "ask"];
 /// Time enough for the workers to do, or to undo, all steps before the pivots.
 const WORK: Duration = Duration::from_secs(2);
 const LOOK: Duration = Duration::from_millis(100);
@@ -28,9 +29,14 @@ impl Sagas {
         self.keys.iter().filter(|key| self.shared.is_in_force(key, "ship")).cloned().collect()
     }
 
+    /// The orders of which an effect was taken back.
+    pub fn undone(&self) -> Vec<v1::SagaKey> {
+        self.keys.iter().filter(|key| self.shared.is_undone(key)).cloned().collect()
+    }
+
     /// Starts the same workers in another world, and resends all orders there.
     pub fn resend(&self, world: &mut World<'_>) -> Self {
-        let sagas = Self { keys: self.keys.clone(), ..Self::start_with(world, self.shared.ledger.clone()) };
+        let sagas = Self { keys: self.keys.clone(), ..Self::start_with(world, Some(self.shared.ledger.clone())) };
         sagas.calm();
         let shared = Shared { nodes: crate::nodes::Nodes::of(world, HOST), ..sagas.shared.clone() };
         let (keys, shipped, rng) = (self.keys.clone(), self.shipped(), Rng::new(world.options.seed).fork(HOST));
@@ -55,6 +61,11 @@ impl Sagas {
 impl Shared {
     fn is_in_force(&self, saga: &v1::SagaKey, step: &str) -> bool {
         self.ledger.page(&(saga.id.clone(), step.to_owned())).in_force
+    }
+
+    fn is_undone(&self, saga: &v1::SagaKey) -> bool {
+        let pages = UNDOABLE.map(|step| self.ledger.page(&(saga.id.clone(), step.to_owned())));
+        pages.iter().any(|page| page.times > 0 && !page.in_force)
     }
 }
 
@@ -95,10 +106,16 @@ async fn run(shared: &Shared, keys: &[v1::SagaKey], shipped: &[v1::SagaKey], rng
             ));
         }
     }
+    for key in keys.iter().filter(|key| !shipped.contains(key)) {
+        let phase = finish(shared, key, rng).await?;
+        if shared.is_undone(key) && (phase == v1::SagaPhase::Completed || shared.is_in_force(key, "ship")) {
+            shared.wrong(format!("expected {} not to ship, since it was undone, but it has, and is {phase:?}", key.id));
+        }
+    }
     Ok(())
 }
 
-/// Retries the stuck steps of a saga, as an operator does who knows that it has shipped. Returns the phase after `Running`.
+/// Retries the stuck steps of a saga. Returns the phase after `Running`.
 async fn finish(shared: &Shared, key: &v1::SagaKey, rng: &mut Rng) -> Result<v1::SagaPhase, Status> {
     let get = &v1::GetSagaRequest { saga: Some(key.clone()), ..Default::default() };
     loop {
