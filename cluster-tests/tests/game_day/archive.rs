@@ -131,8 +131,9 @@ fn region_gone(
     shell.look(PAGE, &["no server was reached", "archived until"])?;
     standby.stop()?;
     shell.export("DATA_DIR", &data_dir.display().to_string());
-    let [promote, resend, stuck, retry] = fix(PAGE)?;
-    let promoted = shell.run(&format!("{promote} --watch 3s"), &["marked sagas 1"])?;
+    let [promote, resend, retry_overdue, stuck, vouch] = fix(PAGE)?;
+    let promoted =
+        shell.run(&format!("{promote} --watch 3s"), &["marked sagas 1", "ends at the end of the archive"])?;
     second.restart(0)?;
     second.start_all()?;
     shell.export("TICKETRAIL_ADDR", &second.addresses().join(","));
@@ -144,8 +145,12 @@ fn region_gone(
 
     // A cancel that comes now cannot know what the first region has done.
     shell.stage("rail saga cancel order o-7002 --reason 'too late'")?;
-    shell.run(&stuck, &["order o-7002…RESTORED"])?;
-    shell.run(&retry, &[])?;
+    shell.run(&retry_overdue, &[])?;
+    shell.run(&stuck, &["order o-7002…RESTORED…cancelled"])?;
+    shell.stage("rail saga retry order o-7002 hold-money --reason 'it has shipped'")?;
+    // This worker has no inbox.
     shell.stage("take hold | rail msg ack -")?;
+    shell.run(&stuck, &["order o-7002…RESTORED…unproven"])?;
+    shell.run(&vouch, &[])?;
     shell.until("rail saga show order o-7002; rail cluster status", &["completed", "3 of 3 alive"])
 }

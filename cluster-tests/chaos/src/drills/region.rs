@@ -30,7 +30,7 @@ pub(super) const DRILL: Drill = Drill {
     broken: "All nodes, their disks, the archiver, the relay and the workers of QuickCart vanish. A standby is promoted. Before that, \
              the store is silent for a while.",
     holds: "At most 3 s of acknowledged work is lost, and none from before the printed time. The standby serves within 60 s. After \
-            the outbox is resent, each order has ended, none is charged twice, and none is voided after shipping.",
+            the outbox is resent, each order has ended, none is charged twice, and none is both voided and shipped.",
     tools: &[],
     setup: USUAL,
     run,

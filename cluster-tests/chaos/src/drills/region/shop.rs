@@ -221,8 +221,9 @@ impl Shop {
             self.ask(async |client| Ok(client.admin().describe_queue(EVENTS).await?.stats.depth() == 0))
         })?;
         self.expire_running()?;
-        self.retry_all()?;
         self.start_workers()?;
+        // Nobody looks these orders up, so the inboxes alone must stop those that were undone.
+        self.retry_all()?;
         let mut decided = 0;
         Self::until("all orders have ended", || {
             decided += self.decide()?;
@@ -320,7 +321,7 @@ impl fmt::Display for Books {
         let [lost, twice, voided] = [&self.without_saga, &self.charged_twice, &self.voided].map(Vec::len);
         write!(
             f,
-            "{orders} orders, {shipped} shipped, {lost} lost, {twice} charged twice, {voided} voided after shipping"
+            "{orders} orders, {shipped} shipped, {lost} lost, {twice} charged twice, {voided} both voided and shipped"
         )
     }
 }
