@@ -150,8 +150,10 @@ func (p *Participant) Run(ctx context.Context) error {
 		return p.err
 	}
 	settings := p.settings
-	settings.isParticipant = true
+	settings.laterStepsFirst = true
 	if inbox, _ := p.inbox.(*PostgresInbox); inbox != nil {
+		// An inbox in memory may have forgotten an undo.
+		settings.answersChecks = true
 		defer inbox.startPruning(ctx, p.client, sagaRows, longestKept)()
 		if len(p.inTx) > 0 {
 			settings.pool, settings.inTransaction = inbox.pool, p.inTransaction

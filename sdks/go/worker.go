@@ -43,7 +43,8 @@ type workerSettings struct {
 	name                  string
 	listener              func(WorkerState)
 	marks                 bool // the worker writes processed markers
-	isParticipant         bool
+	laterStepsFirst       bool
+	answersChecks         bool
 	markerRetention       *time.Duration
 	isolation             sql.IsolationLevel
 	pool                  pool             // nil unless a handler runs in the inbox's transaction
@@ -287,7 +288,7 @@ func (w *worker) newReceive(messages int) *request {
 	in := &wire.ReceiveRequest{
 		RequestId: newRequestID(), Namespace: w.client.namespace, Queue: w.queues[0], MoreQueues: w.queues[1:],
 		MaxMessages: uint32(messages), Lease: optionalDuration(w.lease), Worker: w.name,
-		LaterStepsFirst: w.isParticipant, AnswersChecks: w.isParticipant,
+		LaterStepsFirst: w.laterStepsFirst, AnswersChecks: w.answersChecks,
 	}
 	return &request{
 		method: wire.MethodReceive, in: in, out: &wire.ReceiveResponse{}, id: in.RequestId,

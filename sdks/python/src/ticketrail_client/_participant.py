@@ -100,7 +100,7 @@ class BaseParticipant(BaseWorker):
             return plan
         is_async = all(each.is_async for each in self._routes.values())
         pools = {each.is_async: inbox._pool_limit(each.is_async) for each in self._routes.values() if each.in_transaction}
-        return replace(plan, pools=pools, prune=partial(inbox._prune_sagas, is_async), prunes_async=is_async)
+        return replace(plan, answers_checks=True, pools=pools, prune=partial(inbox._prune_sagas, is_async), prunes_async=is_async)
 
     async def _check(self, is_async: bool, job: Job) -> Result:
         return await _contract.check(partial(self._inbox._change, is_async=is_async), Call(job))

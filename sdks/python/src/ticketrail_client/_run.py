@@ -76,6 +76,8 @@ class Plan:
     route: Callable[[Job], Route]
     # A participant sets the deadlines of its handlers itself, and they always end with TIMEOUT.
     is_participant: bool = False
+    # Not with an inbox in memory, which may have forgotten an undo.
+    answers_checks: bool = False
     default_timeout: float = 0
     # The connection pools of the routes that are in a transaction, by their `is_async`.
     pools: Mapping[bool, PoolLimit | None] = field(default_factory=dict)
@@ -326,7 +328,7 @@ class Run:
                 lease=None if lease is None else _time.to_wire(lease),
                 worker=name,
                 later_steps_first=self._plan.is_participant,
-                answers_checks=self._plan.is_participant,
+                answers_checks=self._plan.answers_checks,
             )
             try:
                 reply, sent = await self._core.exchange(

@@ -145,10 +145,10 @@ export class Keeper {
 
   /** Returns the number of deliveries. */
   #receive(ticket: Ticket, maxMessages: number, options: Options): Promise<number> {
-    const { queues, isParticipant, leaseMs, name } = this.#start;
+    const { queues, laterStepsFirst, answersChecks, leaseMs, name } = this.#start;
     const [queue, ...moreQueues] = queues;
     const { namespace } = this.#rpc.settings;
-    const ofSagas = { laterStepsFirst: isParticipant, answersChecks: isParticipant };
+    const ofSagas = { laterStepsFirst, answersChecks };
     const request = { namespace, queue, moreQueues, maxMessages, lease: toDuration(leaseMs), worker: name, ...ofSagas };
     return this.#rpc.call(
       {

@@ -124,7 +124,9 @@ export class Participant<Db = never> {
   #source(): Source {
     return {
       queues: [...this.#queues.keys()],
-      isParticipant: true,
+      laterStepsFirst: true,
+      // An inbox in memory may have forgotten an undo.
+      answersChecks: this.#inbox instanceof PostgresInbox,
       connections: [...this.#transactions].find((inbox) => inbox !== undefined)?.connections,
       needsConnection: ({ queue, saga }) => this.#inTransaction[saga?.undo ? "undo" : "step"].has(queue),
     };

@@ -13,8 +13,9 @@ export const FLUSH_MS = 5_000;
 export interface Start {
   port: MessagePort;
   queues: string[];
-  /** A participant prefers undos and later steps, and answers checks. */
-  isParticipant: boolean;
+  /** Whether the server is to prefer undos and later steps. */
+  laterStepsFirst: boolean;
+  answersChecks: boolean;
   /** Whether handlers need connections of a pool. After each batch, the keeper then waits for a `room` message. */
   needsRoom: boolean;
   concurrency: number;

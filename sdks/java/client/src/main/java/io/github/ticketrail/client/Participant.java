@@ -110,6 +110,11 @@ public final class Participant extends WorkerBuilder<Participant> {
         return this;
     }
 
+    /** An inbox in memory may have forgotten an undo. */
+    boolean answersChecks() {
+        return inbox instanceof PostgresInbox;
+    }
+
     @Override
     Participant self() {
         return this;
