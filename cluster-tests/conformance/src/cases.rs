@@ -96,6 +96,7 @@ pub(crate) const ALL: &[Case] = &[
     case("outbox", transactions::outbox),
     case("outbox-bad-input", transactions::bad_input),
     case("processed-marker", transactions::marker),
+    case("memory-proves-nothing", restores::memory_proves_nothing),
     case("marker-resent", transactions::resent),
     case("stack-trace", reports::stack_trace),
     case("saga-failure", reports::saga_failure),

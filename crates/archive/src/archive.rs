@@ -67,6 +67,11 @@ impl Archive {
         Ok(self.store.below("log").folders().await?.iter().filter_map(|name| name.parse().ok()).collect())
     }
 
+    /// Whether the store works in general. Some report a damaged object as an error of their own.
+    pub(crate) async fn answers(&self) -> bool {
+        self.read_bases().await.is_ok()
+    }
+
     pub(crate) fn bases(&self) -> Store {
         self.store.below("base")
     }

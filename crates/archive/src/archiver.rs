@@ -125,21 +125,45 @@ pub(crate) async fn run_until<T: Clone>(
     monitor: &Monitor,
     stop: impl Future<Output = T>,
 ) -> Result<T, Error> {
-    let (stop, mut earlier) = (stop.shared(), BTreeSet::new());
+    let stop = stop.shared();
+    tokio::select! {
+        biased;
+        error = stop.clone().then(|_| stopping::time_out(store, monitor)) => Err(error),
+        ended = archive_each_cluster(store, source, options, monitor, stop.clone()) => ended,
+    }
+}
+
+async fn archive_each_cluster<T>(
+    store: &Store,
+    source: &impl Source,
+    options: Options,
+    monitor: &Monitor,
+    stop: impl Future<Output = T> + Clone,
+) -> Result<T, Error> {
+    let mut earlier = BTreeSet::new();
     loop {
+        // While the cluster answers, it may have entries that the archive lacks, so a stop waits for the start.
+        let given_up = async {
+            let stopped = stop.clone().await;
+            while stopping::end_of_log(1, source.read(1, u64::MAX), monitor).await.is_some() {
+                sleep(AGAIN).await;
+            }
+            stopped
+        };
         let archiver = tokio::select! {
             biased;
-            stopped = stop.clone() => return Ok(stopped),
+            stopped = given_up => return Ok(stopped),
             started = Archiver::start(store, source, options, monitor, earlier.is_empty()) => started?,
         };
         monitor.log(&format!("archives cluster {} to {store}", archiver.archive.cluster_id()));
         let finished = async {
             let stopped = stop.clone().await;
-            archiver.finish().await.map(|()| stopped)
+            archiver.finish().await;
+            stopped
         };
         let Err(error) = tokio::select! {
             biased;
-            finished = finished => return finished,
+            stopped = finished => return Ok(stopped),
             ended = Box::pin(archiver.run()) => ended,
         };
         let Error::OtherCluster(id) = error else { return Err(error) };
@@ -204,7 +228,7 @@ impl<'a, S: Source> Archiver<'a, S> {
     ) -> Result<Self, Error> {
         let page = source.read(1, u64::MAX).await?;
         let archive = Archive::of(store, &page.cluster_id);
-        let catalog = Mutex::new(archive.catalog().await?);
+        let catalog = Mutex::new(archive.catalog_with(archive.readable_bases().await?).await?);
         let archiver = Self {
             archive,
             source,

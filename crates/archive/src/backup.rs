@@ -15,7 +15,7 @@ use crate::manifest::{self, Manifest, STATE};
 use crate::{Error, Store, text};
 
 /// The first object of a backup. The process that creates this object owns the folder.
-const STARTED: &str = "STARTED";
+pub(crate) const STARTED: &str = "STARTED";
 
 /// A backup on its way from a node.
 pub struct Incoming {

@@ -22,6 +22,8 @@ pub struct Catalog {
     gaps: BTreeMap<(u32, u64), Header>,
     /// What inspections have found.
     damage: Vec<Damage>,
+    /// The number of each tip when damage was last found.
+    doubted: BTreeMap<u32, u64>,
 }
 
 /// The folders below `base`.
@@ -31,6 +33,8 @@ pub(crate) struct Bases {
     pub(crate) complete: Vec<Base>,
     /// The names of those that are being written, were abandoned, or are damaged.
     pub(crate) unusable: Vec<String>,
+    /// The newest one that the store keeps refusing, with its error. It may be whole.
+    pub(crate) unreadable: Option<(String, String)>,
     /// What is wrong with those that cannot be read.
     problems: Vec<String>,
     /// Whether a newer version has written one. Then it is unknown which chunks are needed.
@@ -62,11 +66,25 @@ pub struct ChainEnd {
 }
 
 impl Archive {
+    /// Fails if the newest base is unreadable, since it may lead further than all others.
     pub(crate) async fn read_bases(&self) -> Result<Bases, Error> {
+        let bases = self.readable_bases().await?;
+        match &bases.unreadable {
+            Some((name, text)) if bases.complete.iter().all(|base| base.name < *name) => {
+                Err(Error::Store(text.clone()))
+            }
+            Some(_) | None => Ok(bases),
+        }
+    }
+
+    pub(crate) async fn readable_bases(&self) -> Result<Bases, Error> {
         let store = &self.bases();
         let read = |name: String| async move {
             let object = format!("{name}/{}", base::NAME);
-            let found = store.get(&object).await?.map(|bytes| Base::decode(&name, &store.url(&object), &bytes));
+            let found = match self.read_or_give_up(|| store.get(&object)).await {
+                Err(Error::Damaged(text)) => Some(Err(Error::Store(text))),
+                read => read?.map(|bytes| Base::decode(&name, &store.url(&object), &bytes)),
+            };
             Ok::<_, Error>((name, found))
         };
         let all: Vec<_> =
@@ -75,6 +93,7 @@ impl Archive {
         for (name, found) in all {
             match found {
                 Some(Ok(base)) => bases.complete.push(base),
+                Some(Err(Error::Store(text))) => bases.unreadable = Some((name, text)),
                 Some(Err(error)) => {
                     bases.has_newer |= matches!(error, Error::TooNew(_));
                     bases.problems.push(error.to_string());
@@ -90,15 +109,19 @@ impl Archive {
     /// Reads what it holds.
     pub async fn catalog(&self) -> Result<Catalog, Error> {
         // The bases come first: no chain is then older than a base that refers to it.
-        let mut catalog = Catalog { bases: self.read_bases().await?, ..Catalog::default() };
+        self.catalog_with(self.read_bases().await?).await
+    }
+
+    pub(crate) async fn catalog_with(&self, bases: Bases) -> Result<Catalog, Error> {
+        let mut catalog = Catalog { bases, ..Catalog::default() };
         for group in self.groups().await? {
             let chain = self.chain(group);
-            let Some(tip) = chain.tip().await? else { continue };
+            let Some(tip) = self.tip(group).await? else { continue };
             let oldest = catalog.bases.complete.iter().map(|base| base.link(group).map(|link| link.number)).min();
             let mut gap = tip.header.newest_gap();
             while let Some(number) = gap.filter(|number| oldest.is_some_and(|oldest| Some(*number) > oldest)) {
                 // Without this chunk, nothing after the bases before it counts as restorable.
-                let header = match chain.read(number).await {
+                let header = match self.read_or_give_up(|| chain.read(number)).await {
                     Ok(Some((chunk, _))) => chunk.header,
                     Ok(None) | Err(Error::Damaged(_)) => break,
                     Err(error) => return Err(error),
@@ -121,9 +144,18 @@ impl Catalog {
     }
 
     pub(crate) fn add_damage(&mut self, damage: Damage) {
+        if self.damage.iter().any(|known| known.is_same(&damage)) {
+            return;
+        }
+        self.doubted = self.tips.iter().map(|(group, tip)| (*group, tip.number)).collect();
         let bases = &self.bases.complete;
-        self.damage.retain(|known| known.text != damage.text && bases.iter().any(|base| known.stops(base).is_some()));
+        self.damage.retain(|known| bases.iter().any(|base| known.stops(base).is_some()));
         self.damage.push(damage);
+    }
+
+    /// Whether the tip may have been lost with other objects. A new base must not follow it.
+    pub(crate) fn is_doubted(&self, tip: &Tip) -> bool {
+        self.doubted.get(&tip.header.group) == Some(&tip.number)
     }
 
     /// Whether one of the base's own objects is known to be missing or damaged.
@@ -162,7 +194,12 @@ impl Catalog {
     pub fn problems(&self) -> Vec<String> {
         let tips = self.tips.values().filter_map(|tip| tip.damage.as_ref());
         let all: BTreeSet<&String> = self.bases.problems.iter().chain(tips).chain(self.open_damage()).collect();
-        all.into_iter().cloned().collect()
+        let cut_short = self.bases().last().into_iter().flat_map(|base| &base.groups).filter_map(|group| {
+            let (group, number) = (group.number, group.after.as_ref()?.number);
+            let text = format!("expected chunk {number} of Raft group {group}, which the newest base follows, but the chain ends before it");
+            self.tips.get(&group).is_none_or(|tip| tip.number < number).then_some(text)
+        });
+        all.into_iter().cloned().chain(cut_short).collect()
     }
 
     /// How far the chains lead from `base`, and whether that is to their ends.

@@ -74,6 +74,14 @@ pub(crate) struct Damage {
 }
 
 impl Damage {
+    /// Whether both were found in the same place. The text of a store's error differs each time.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        match (&self.step, &other.step) {
+            (Step::ReadChunks(one), Step::ReadChunks(two)) => (one.group, &one.numbers) == (two.group, &two.numbers),
+            (one, two) => one == two && self.base == other.base,
+        }
+    }
+
     /// Whether `base` itself cannot be installed.
     pub(crate) fn spoils(&self, base: &Base) -> bool {
         self.base == base.name && !matches!(self.step, Step::ReadChunks(_))
@@ -165,7 +173,7 @@ impl Inspection {
             }
             Step::ReadFile(file) => {
                 let only = Manifest { files: vec![file.clone()], ..Manifest::default() };
-                backup::read_files(&store, &only, |_, _| Ok(())).await?;
+                self.archive.read_or_give_up(|| backup::read_files(&store, &only, |_, _| Ok(()))).await?;
                 self.count_read(file.size);
             }
             Step::ListChunks(run) => self.list_chunks(run.clone()).await?,
@@ -177,9 +185,10 @@ impl Inspection {
     /// Verifies the two objects that describe the base, and returns its files.
     async fn files(&self, store: &Store) -> Result<Vec<SavedFile>, Error> {
         let missing = |name| Error::damaged(&store.url(name), "it is missing");
-        let bytes = store.get(base::NAME).await?.ok_or_else(|| missing(base::NAME))?;
+        let bytes = self.archive.read_or_give_up(|| store.get(base::NAME)).await?.ok_or_else(|| missing(base::NAME))?;
         Base::decode(&self.base, &store.url(base::NAME), &bytes)?;
-        let bytes = store.get(manifest::NAME).await?.ok_or_else(|| missing(manifest::NAME))?;
+        let bytes =
+            self.archive.read_or_give_up(|| store.get(manifest::NAME)).await?.ok_or_else(|| missing(manifest::NAME))?;
         Ok(Manifest::decode(&store.url(manifest::NAME), &bytes)?.files)
     }
 
@@ -198,9 +207,9 @@ impl Inspection {
 
     /// Takes each whole chunk off `run`. It ends at a gap, as a replay does.
     async fn read_chunks(&mut self, run: &mut Run) -> Result<(), Error> {
-        let chain = &self.archive.chain(run.group);
+        let (archive, chain) = (&self.archive.clone(), &self.archive.chain(run.group));
         let read = |number| async move {
-            let bytes = chain.get(number).await?.ok_or_else(|| chain.missing(number))?;
+            let bytes = archive.read_or_give_up(|| chain.get(number)).await?.ok_or_else(|| chain.missing(number))?;
             let size = bytes.len() as u64;
             chain.unseal(number, bytes).map(|(chunk, hash)| (chunk.header, hash, size))
         };

@@ -40,6 +40,7 @@ mod succession;
 #[cfg(test)]
 mod tests;
 mod text;
+mod unreadable;
 
 pub use archive::Archive;
 pub use base::Base;

@@ -54,7 +54,7 @@ pub struct Options {
     pub accept_loss: bool,
     /// Whether a replica that has a state may be promoted while the store keeps failing.
     pub without_store: bool,
-    /// Whether that holds even if it knows of chunks that it has not read.
+    /// Whether that holds even if it knows of chunks that it has not read, or the store has no such archive.
     pub accept_unread: bool,
 }
 
@@ -75,9 +75,9 @@ impl Options {
         }
     }
 
-    /// Whether the promotion goes on after this error. A store that has lost the archive is as good as none.
+    /// Whether the promotion goes on after this error. An archive that is not there may be a mistyped URL.
     fn does_without(&self, error: &Error) -> bool {
-        self.without_store && (error.is_of_store() || matches!(error, Error::NotFound(_)))
+        self.without_store && (error.is_of_store() || self.accept_unread && matches!(error, Error::NotFound(_)))
     }
 }
 
@@ -88,8 +88,8 @@ impl Archive {
     }
 
     /// A wrong URL or an unmounted folder must not pass for an archive that has ended.
-    async fn require_chains(&self) -> Result<(), Error> {
-        if self.groups().await?.is_empty() {
+    async fn require_objects(&self) -> Result<(), Error> {
+        if self.store.folders().await?.is_empty() {
             return Err(Error::NotFound(format!("expected the standby's archive in {self}, but there is none")));
         }
         Ok(())
@@ -132,11 +132,18 @@ pub async fn promote(
 ) -> Result<Progress, Error> {
     let promoter = Promoter { archive, options, patience: Patience::new(options.store_timeout, monitor) };
     // An empty directory learns of a rival before it downloads a base.
-    let is_claimed = match promoter.refuse_rivals().await {
+    let is_claimed = match promoter.refuse_rivals(None).await {
         Err(error) if replica.progress().is_none() => return Err(error),
         found => found,
     };
     let mut replay = Replay::resume(archive, replica, &promoter.patience).await?;
+    if is_claimed.as_ref().is_err_and(Error::is_of_store) {
+        // The chunks may be readable all the same. The time to wait is used up.
+        replay.patience = Patience::new(Duration::ZERO, monitor);
+        if let Err(error @ Error::Disk(_)) = replay.catch_up().await {
+            return Err(error);
+        }
+    }
     let ended = async { promoter.reach_end(&mut replay, is_claimed?, &check).await }.await;
     replay.save()?;
     match ended {
@@ -161,14 +168,13 @@ pub async fn promote(
 pub async fn record(archive: &Archive, options: &Options, monitor: &Monitor) -> Result<bool, Error> {
     let own = Promotion { format: FORMAT, standby_id: options.standby_id.clone(), at_ms: options.now_ms };
     let claim = async || {
-        archive.require_chains().await?;
+        archive.require_objects().await?;
         archive.store.claim(NAME, pretty(&own).into()).await
     };
     match Patience::new(options.store_timeout, monitor).retry(claim).await {
         Ok(found) => {
             let found: Promotion = serde_json::from_slice(&found).unwrap_or_default();
-            let is_allowed = found.standby_id == own.standby_id || options.ignore_promotion;
-            if is_allowed { Ok(true) } else { Err(rival(archive, &found.to_string(), "--ignore-promotion")) }
+            require_own(&found, archive, options, monitor).map(|_| true)
         }
         Err(error) if options.does_without(&error) => {
             monitor.log(&format!("warning: {error}"));
@@ -178,10 +184,28 @@ pub async fn record(archive: &Archive, options: &Options, monitor: &Monitor) -> 
     }
 }
 
-impl std::fmt::Display for Promotion {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "another data directory was promoted at {}", text::time(self.at_ms))
+/// For a promotion that was made without the store: fails if the archive shows another successor than its cluster, `id`.
+pub async fn refuse_other_successors(
+    archive: &Archive,
+    id: &str,
+    options: &Options,
+    monitor: &Monitor,
+) -> Result<(), Error> {
+    let promoter = Promoter { archive, options, patience: Patience::new(options.store_timeout, monitor) };
+    promoter.refuse_rivals(Some(id)).await.map(drop)
+}
+
+/// `false`: it is the promotion of another directory, and the options allow that.
+fn require_own(promotion: &Promotion, archive: &Archive, options: &Options, monitor: &Monitor) -> Result<bool, Error> {
+    if promotion.standby_id == options.standby_id {
+        return Ok(true);
     }
+    let found = format!("another data directory was promoted at {}", text::time(promotion.at_ms));
+    if !options.ignore_promotion {
+        return Err(rival(archive, &found, "--ignore-promotion"));
+    }
+    monitor.problem("looking for a successor", "promoted", &found);
+    Ok(false)
 }
 
 fn rival(archive: &Archive, found: &str, flag: &str) -> Error {
@@ -200,28 +224,19 @@ struct Promoter<'a> {
 
 impl Promoter<'_> {
     /// Refuses another promotion, and a successor. Returns whether this directory's promotion is recorded already.
-    async fn refuse_rivals(&self) -> Result<bool, Error> {
+    async fn refuse_rivals(&self, except: Option<&str>) -> Result<bool, Error> {
         let Self { archive, options, patience } = self;
-        patience.retry(async || archive.require_chains().await).await?;
-        let promotion = patience.retry(async || archive.promotion().await).await?;
-        let other = promotion.as_ref().filter(|promotion| promotion.standby_id != options.standby_id);
-        let is_claimed = promotion.is_some() && other.is_none();
-        let successor = match options.ignore_successor {
-            true => None,
-            false => patience.retry(async || archive.successor().await).await?,
-        };
-        let found = match (other, successor) {
-            (None, None) => return Ok(is_claimed),
-            // Whoever overrides a promotion knows of the cluster that it has made.
-            (Some(other), Some(successor)) => format!("{other}, and {successor}"),
-            (None, Some(successor)) => return Err(rival(archive, &successor.to_string(), "--ignore-successor")),
-            (Some(other), None) => other.to_string(),
-        };
-        if !options.ignore_promotion {
-            return Err(rival(archive, &found, "--ignore-promotion"));
+        patience.retry(async || archive.require_objects().await).await?;
+        if !options.ignore_successor {
+            let found = match patience.retry(async || archive.successor(except).await).await {
+                Ok(successor) => successor.map(|successor| successor.to_string()),
+                Err(error) if archive.answers().await => Some(format!("the search for one has failed: {error}")),
+                Err(error) => return Err(error),
+            };
+            found.map_or(Ok(()), |found| Err(rival(archive, &found, "--ignore-successor")))?;
         }
-        patience.monitor.problem("looking for a successor", "promoted", &found);
-        Ok(false)
+        let promotion = patience.retry(async || archive.promotion().await).await?;
+        promotion.map_or(Ok(false), |promotion| require_own(&promotion, archive, options, &patience.monitor))
     }
 
     /// Replays all that there is, and makes sure that no more will come.
@@ -232,6 +247,18 @@ impl Promoter<'_> {
         check: &impl Fn(&Progress) -> Result<(), Error>,
     ) -> Result<End, Error> {
         let Self { archive, options, patience } = self;
+        // A clone of a standby's volume has the same id.
+        if is_claimed
+            && !options.ignore_promotion
+            && !options.ignore_successor
+            && let Some(id) = patience.retry(async || archive.recorded_successors().await).await?.pop()
+        {
+            return Err(rival(
+                archive,
+                &format!("a copy of this data directory has become cluster {id}"),
+                "--ignore-promotion",
+            ));
+        }
         let mut obstacle = replay.catch_up().await?;
         // An obstacle may hide the entry that has lifted the seal.
         if let Some(seal) = replay.seals()?.filter(|_| obstacle.is_none()).map(Seal::new) {
@@ -256,7 +283,7 @@ impl Promoter<'_> {
             patience.retry(async || archive.watch(options.watch).await).await?;
             obstacle = replay.catch_up().await?;
         }
-        self.refuse_rivals().await?;
+        self.refuse_rivals(None).await?;
         replay.end_at(obstacle, options.accept_loss)
     }
 }

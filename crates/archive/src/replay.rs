@@ -71,7 +71,7 @@ pub struct Progress {
     pub base: String,
     /// The replica has all that was acknowledged before this cluster time, in milliseconds since the Unix epoch.
     pub until_ms: u64,
-    /// The same for the base alone.
+    /// The same without the cursors, which may lie before the state.
     base_until_ms: u64,
     cursors: BTreeMap<u32, Cursor>,
     /// For each Raft group, the highest number that a listing has shown.
@@ -123,13 +123,13 @@ pub struct Replay<'a, R> {
     archive: Archive,
     replica: &'a mut R,
     progress: Progress,
-    patience: Patience,
+    pub(crate) patience: Patience,
     /// The Raft groups that have met the entry at which they are to stop.
     stopped: BTreeSet<u32>,
     /// The purge at which one of them has stopped, in place of its time.
     purge: Option<Position>,
     /// What is wrong with each base that could not be installed, by its name.
-    damaged_bases: BTreeMap<String, String>,
+    damaged_bases: BTreeMap<String, Error>,
 }
 
 impl<'a, R: Replica> Replay<'a, R> {
@@ -179,7 +179,7 @@ impl<'a, R: Replica> Replay<'a, R> {
 
     /// Replays some chunks of each chain. With `list`, lists the chain to find out whether an absent chunk is a gap or the end.
     pub(crate) async fn pass(&mut self, until_ms: Option<u64>, list: bool) -> Result<Pass, Error> {
-        let mut pass = Pass::default();
+        let (mut pass, mut failure) = (Pass::default(), None);
         let mut next = Some(1);
         while let Some(group) = next {
             let result = self.advance(group, until_ms.map_or(Until::End, Until::Time), list).await;
@@ -189,6 +189,8 @@ impl<'a, R: Replica> Replay<'a, R> {
             self.progress.until_ms = until_ms.map_or(reached, |until_ms| until_ms.min(reached));
             match result {
                 Ok(has_more) => pass.has_more |= has_more,
+                // The other chains may be readable.
+                Err(error) if error.is_of_store() => failure = Some(error),
                 Err(error) if !error.is_obstacle() => return Err(error),
                 // It lies beyond the target.
                 Err(_) if until_ms.is_some_and(|until_ms| until_ms <= self.reached(group)) => {}
@@ -199,7 +201,7 @@ impl<'a, R: Replica> Replay<'a, R> {
             }
             next = groups.into_iter().find(|other| *other > group);
         }
-        Ok(pass)
+        failure.map_or(Ok(pass), Err)
     }
 
     fn with_last_time(&self, group: u32, obstacle: Error) -> Error {
@@ -229,6 +231,10 @@ impl<'a, R: Replica> Replay<'a, R> {
                 None => chain.read(number).await?,
             };
             let Some((chunk, hash)) = found else {
+                if lists_now && number == first && listed <= number && self.has_lost_its_place(group).await? {
+                    let reason = "it is missing or replaced, so the archive has lost its newest chunks";
+                    return Err(Error::damaged(&chain.url(number - 1), reason));
+                }
                 // An earlier listing does not show what lies behind a newer hole.
                 return if number < listed { Err(chain.missing(number)) } else { Ok(list && !lists_now) };
             };
@@ -244,6 +250,17 @@ impl<'a, R: Replica> Replay<'a, R> {
             self.progress.cursors.insert(group, cursor);
         }
         Ok(true)
+    }
+
+    /// Whether the chunk that the replica has last read, or that its base follows, is no longer in the chain.
+    async fn has_lost_its_place(&self, group: u32) -> Result<bool, Error> {
+        let Some(cursor) = self.progress.cursors.get(&group).filter(|cursor| cursor.next > 0) else { return Ok(false) };
+        match self.archive.chain(group).read(cursor.next - 1).await {
+            Ok(found) => Ok(found.is_none_or(|(_, hash)| hash != cursor.previous)),
+            // It is there, and its entries are not needed.
+            Err(error) if error.is_obstacle() => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     /// Applies what the replica lacks of a chunk.

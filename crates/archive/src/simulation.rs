@@ -26,6 +26,8 @@ pub struct Faults {
     pub refuses_bases: bool,
     /// Whether it reports a conflict for each manifest without storing it, as S3 may while another write is under way.
     pub conflicts_on_manifests: bool,
+    /// It fails to read each object with this in its path.
+    pub unreadable: Option<String>,
     /// Whether it deletes nothing.
     pub refuses_deletes: bool,
     /// Whether it lets an object be created twice.
@@ -121,6 +123,9 @@ impl ObjectStore for Faulty {
 
     async fn get_opts(&self, path: &Path, options: GetOptions) -> Result<GetResult> {
         self.travel().await?;
+        if self.faults.lock().unreadable.as_ref().is_some_and(|part| path.as_ref().contains(part)) {
+            return Err(failure("500 Internal Server Error"));
+        }
         self.objects.get_opts(path, options).await
     }
 

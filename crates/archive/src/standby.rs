@@ -20,6 +20,8 @@ const SAVE_ROUNDS: u64 = 60;
 const STUCK_ROUNDS: u64 = 5;
 /// How often it downloads a base again that it could not install.
 const BASE_ROUNDS: u64 = 600;
+/// For how long a chunk must be unreadable before it looks for a newer base.
+const UNREADABLE_ROUNDS: u64 = 30;
 
 const REPLAYING: &str = "replaying";
 
@@ -86,7 +88,7 @@ async fn follow(
     replay: &mut Replay<'_, impl Replica>,
     monitor: &Monitor,
 ) -> Result<Infallible, Error> {
-    let mut saved = replay.progress().clone();
+    let (mut saved, mut failures) = (replay.progress().clone(), 0);
     let (mut every, mut listed_ms, mut round, mut is_stuck) = (ticks(ROUND), None, 0, false);
     loop {
         monitor.update(|health| health.until_ms = Some(replay.progress().until_ms));
@@ -103,8 +105,9 @@ async fn follow(
             }
             Err(error) => Err(error),
         };
+        failures = if outcome.as_ref().is_err_and(Error::is_of_store) { failures + 1 } else { 0 };
         // While the store fails, this state may be the only copy.
-        let is_due = round % SAVE_ROUNDS == 0 || outcome.as_ref().is_err_and(Error::is_of_store);
+        let is_due = round % SAVE_ROUNDS == 0 || failures > 0;
         match outcome {
             Ok(()) => [REPLAYING, patience::TASK].into_iter().for_each(|task| monitor.fine(task)),
             Err(error @ Error::Disk(_)) => return Err(error),
@@ -117,8 +120,8 @@ async fn follow(
         if round % BASE_ROUNDS == 0 {
             replay.forget_damaged_bases();
         }
-        if is_stuck
-            && round % STUCK_ROUNDS == 0
+        if round % STUCK_ROUNDS == 0
+            && (is_stuck || failures >= UNREADABLE_ROUNDS && archive.answers().await)
             && let Err(error) = replay.rebase().await
             && !error.is_obstacle()
         {
@@ -173,7 +176,7 @@ async fn look_around(archive: &Archive, is_still: bool, monitor: &Monitor) {
             let text = format!("a standby of this cluster was promoted at {}", text::time(promotion.at_ms));
             return Ok(Some(("promoted", text)));
         }
-        if is_still && let Some(successor) = archive.successor().await? {
+        if is_still && let Some(successor) = archive.successor(None).await? {
             let text =
                 format!("this cluster's archive has stopped, and {successor}: follow it in a new data directory");
             return Ok(Some(("other_cluster", text)));

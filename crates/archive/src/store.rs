@@ -78,6 +78,12 @@ impl Store {
         self.folder.is_none() && matches!(error, Error::Store(_)) && error.may_pass()
     }
 
+    /// Whether the error of a read may be about that object alone, unlike throttling or a connection that fails.
+    pub(crate) fn may_concern_one_object(&self, error: &Error) -> bool {
+        let signs = ["500 Internal", "403 Forbidden", "end of file before message length"];
+        error.is_of_store() && (self.folder.is_some() || signs.iter().any(|sign| error.to_string().contains(sign)))
+    }
+
     fn path(&self, name: &str) -> Path {
         name.split('/').fold(self.prefix.clone(), |path, part| path.join(part))
     }

@@ -53,20 +53,25 @@ impl Archive {
         self.store.below(FOLDER).claim(id, Bytes::new()).await.map(drop)
     }
 
+    pub(crate) async fn recorded_successors(&self) -> Result<Vec<String>, Error> {
+        self.store.below(FOLDER).list(None).try_collect().await
+    }
+
     /// Its newest time, and how many restores and recoveries have led to its cluster.
     async fn time_and_generation(&self) -> Result<(u64, u64), Error> {
         let header = self.chain(1).tip().await?.map(|tip| tip.header).unwrap_or_default();
         Ok((header.until_ms, header.last.map_or(0, |last| last.index / RECOVERY_STEP)))
     }
 
-    /// The successor with the newest archive. One that this cluster has outlived, such as a copy, does not count.
-    pub(crate) async fn successor(&self) -> Result<Option<Successor>, Error> {
+    /// The successor with the newest archive. One that this cluster has outlived, such as a copy, does not count, nor does
+    /// the line of the cluster `except`.
+    pub(crate) async fn successor(&self, except: Option<&str>) -> Result<Option<Successor>, Error> {
         let (all, mut predecessors) = (Self::clusters(&self.root).await?, BTreeMap::new());
         if all.len() < 2 {
             return Ok(None);
         }
         for id in &all {
-            let later: Vec<String> = Self::of(&self.root, id).store.below(FOLDER).list(None).try_collect().await?;
+            let later = Self::of(&self.root, id).recorded_successors().await?;
             predecessors.extend(later.into_iter().map(|later| (later, id.clone())));
         }
         let (own_ms, own_generation) = self.time_and_generation().await?;
@@ -74,7 +79,10 @@ impl Archive {
         let mut found = Vec::new();
         for id in all.iter().filter(|id| !own_line.contains(id.as_str())) {
             let until_ms = Self::of(&self.root, id).last_time().await?;
-            let (first, _) = ancestry(&predecessors, id);
+            let (first, line) = ancestry(&predecessors, id);
+            if except.is_some_and(|except| line.contains(except)) {
+                continue;
+            }
             let (is_recorded, is_outlived) =
                 (first == own_first, (1..own_ms.saturating_sub(SKEW_MS)).contains(&until_ms));
             if !is_outlived && (is_recorded || Self::of(&self.root, first).may_follow(own_ms, own_generation).await?) {

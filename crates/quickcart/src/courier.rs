@@ -5,7 +5,7 @@
 //!
 //! `payment.rs` explains how such a worker is made.
 
-use ticketrail_client::saga::{Call, FileInbox, Participant};
+use ticketrail_client::saga::{Call, Participant};
 use ticketrail_client::{TaskError, stop_signal};
 use ticketrail_demo::orders::Order;
 
@@ -16,7 +16,7 @@ use crate::shop::Shop;
 /// Works until the process is asked to stop.
 pub(crate) async fn run(shop: &Shop) -> anyhow::Result<()> {
     let desk = Desk::open(shop, "courier", Name::Couriers)?;
-    Participant::new(&shop.client()?, FileInbox::open(shop.dir.join("courier.inbox"))?)
+    Participant::new(&shop.client()?, shop.inbox("courier")?)
         .step("courier.assign", desk.does(assign))
         .undo("courier.cancel", desk.does(cancel))
         .ask("courier.cancel", desk.asks(Company::look_up))

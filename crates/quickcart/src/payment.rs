@@ -13,7 +13,7 @@
 //! The SDK takes care of the rest: it remembers in its inbox which calls have begun and ended. A `void` without an
 //! `authorise` does nothing, and an `authorise` that comes after its `void` is refused.
 
-use ticketrail_client::saga::{Call, FileInbox, Participant};
+use ticketrail_client::saga::{Call, Participant};
 use ticketrail_client::{TaskError, stop_signal};
 use ticketrail_demo::orders::Order;
 
@@ -24,7 +24,7 @@ use crate::shop::Shop;
 /// Works until the process is asked to stop.
 pub(crate) async fn run(shop: &Shop) -> anyhow::Result<()> {
     let desk = Desk::open(shop, "payment", Name::Gateway)?;
-    Participant::new(&shop.client()?, FileInbox::open(shop.dir.join("payment.inbox"))?)
+    Participant::new(&shop.client()?, shop.inbox("payment")?)
         .step("payment.authorise", desk.does(authorise))
         .undo("payment.void", desk.does(void))
         .ask("payment.void", desk.asks(look_up))

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use clap::Args;
-use ticketrail_client::saga::Saga;
+use ticketrail_client::saga::inbox::InboxError;
+use ticketrail_client::saga::{FileInbox, Saga};
 use ticketrail_client::{Client, Error};
 
 use crate::outside::{Company, Name};
@@ -68,6 +69,11 @@ impl Shop {
     /// A connection to the cluster.
     pub(crate) fn client(&self) -> Result<Client, Error> {
         Client::builder().addresses(&self.addresses).timeout(TIMEOUT).connect()
+    }
+
+    /// The inbox of a service. The shop's folder outlives its cluster, so restored sagas can rely on it.
+    pub(crate) fn inbox(&self, service: &str) -> Result<FileInbox, InboxError> {
+        FileInbox::builder(self.dir.join(format!("{service}.inbox"))).answers_checks().open()
     }
 
     /// The sagas of all orders. The id of each is the order's number.

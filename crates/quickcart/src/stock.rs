@@ -4,7 +4,7 @@
 //!
 //! `payment.rs` explains how such a worker is made.
 
-use ticketrail_client::saga::{Call, FileInbox, Participant};
+use ticketrail_client::saga::{Call, Participant};
 use ticketrail_client::{TaskError, stop_signal};
 
 use crate::basket::Line;
@@ -15,7 +15,7 @@ use crate::shop::Shop;
 /// Works until the process is asked to stop.
 pub(crate) async fn run(shop: &Shop) -> anyhow::Result<()> {
     let desk = Desk::open(shop, "stock", Name::Warehouse)?;
-    Participant::new(&shop.client()?, FileInbox::open(shop.dir.join("stock.inbox"))?)
+    Participant::new(&shop.client()?, shop.inbox("stock")?)
         .step("stock.reserve", desk.does(reserve))
         .undo("stock.release", desk.does(release))
         .ask("stock.release", desk.asks(Company::look_up))

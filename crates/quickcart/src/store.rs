@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use ticketrail_client::saga::{Call, FileInbox, Participant};
+use ticketrail_client::saga::{Call, Participant};
 use ticketrail_client::{Error, NewEvent, TaskError, Topic, stop_signal};
 use ticketrail_demo::ledger::Tail;
 use ticketrail_demo::orders::{Order, share};
@@ -30,7 +30,7 @@ const AT_ONCE: usize = 16;
 /// Works until the process is asked to stop.
 pub(crate) async fn run(shop: &Shop) -> anyhow::Result<()> {
     let desk = Desk::open(shop, "store", Name::Store)?;
-    Participant::new(&shop.client()?, FileInbox::open(shop.dir.join("store.inbox"))?)
+    Participant::new(&shop.client()?, shop.inbox("store")?)
         .step("store.ask", desk.does(ask))
         .undo("store.withdraw", desk.does(withdraw))
         .ask("store.withdraw", desk.asks(Company::look_up))

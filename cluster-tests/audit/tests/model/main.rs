@@ -255,6 +255,7 @@ impl Traffic {
                 let auto_ack = self.whole && self.random.chance(150);
                 let (worker, fences) = ("w".into(), self.fences());
                 Command::Receive(Receive {
+                    answers_checks: false,
                     queues,
                     max,
                     max_bytes,

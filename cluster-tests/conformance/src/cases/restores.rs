@@ -103,6 +103,17 @@ pub(super) fn checks(stage: &Stage<'_>) -> anyhow::Result<()> {
     same("whether an old failure has cost the saga its plain keys", owner.starts_with(b"0 "), false)
 }
 
+/// An inbox in memory has never heard of the lost twin, which may have been refunded.
+pub(super) fn memory_proves_nothing(stage: &Stage<'_>) -> anyhow::Result<()> {
+    let judge = &stage.judge;
+    judge.queues(&["charge", "refund", "ship"])?;
+    judge.define("order", vec![step("pay", "charge", "refund"), step("ship", "ship", "")])?;
+    let _driver = stage.worker(json!({"do": "participate", "steps": ["charge"], "undos": ["refund"]}))?;
+    judge.resend(REFUNDED, &body("order", [json!({})]))?;
+    until("a halt", || same("the saga", standing(judge, REFUNDED)?, "unproven"))?;
+    same("orders to ship", judge.stats("ship")?.enqueued, 0)
+}
+
 /// Backs up a cluster whose orders are all paid, and wait to be shipped. One is refunded after that.
 fn back_up_and_lose(stage: &Stage<'_>, inbox: &Inbox<'_>, backup: &Path) -> anyhow::Result<()> {
     let cluster = Cluster::start(stage, &stage.file("lost"))?;

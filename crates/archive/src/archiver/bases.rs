@@ -22,7 +22,9 @@ const REPAIR_AGAIN: Duration = Duration::from_secs(3_600);
 
 /// Why a base is due. `None`: it is not, or a chain is not ready for one.
 fn due(catalog: &Catalog, seen: &Seen) -> Option<&'static str> {
-    if seen.time_ms == 0 || catalog.tips.values().any(|tip| !tip.has_begun() || tip.damage.is_some()) {
+    if seen.time_ms == 0
+        || catalog.tips.values().any(|tip| !tip.has_begun() || tip.damage.is_some() || catalog.is_doubted(tip))
+    {
         return None;
     }
     let Some(base) = catalog.bases().last() else { return Some("it is the first") };
@@ -73,7 +75,7 @@ impl<S: Source> Archiver<'_, S> {
 
     /// Learns what other archivers have taken or pruned.
     pub(super) async fn reread_bases(&self) -> Result<(), Error> {
-        let bases = self.archive.read_bases().await?;
+        let bases = self.archive.readable_bases().await?;
         self.catalog.lock().bases = bases;
         self.publish();
         Ok(())

@@ -88,7 +88,7 @@ impl<S: Source> Archiver<'_, S> {
                 0
             }
         };
-        let tip = chain.tip_at(number).await?;
+        let tip = self.archive.tip_at(group, number).await?;
         self.set_tip(group, tip.clone());
         Ok(tip)
     }
@@ -113,7 +113,7 @@ impl<S: Source> Archiver<'_, S> {
             tip.clone()
         } else {
             // Another archiver was first, or the reply to an earlier attempt was lost.
-            chain.tip_at(chain.end_of_run(tip.number).await?).await?
+            self.archive.tip_at(group, chain.end_of_run(tip.number).await?).await?
         };
         *unsent = None;
         self.uploading.lock().remove(&group);
@@ -139,7 +139,8 @@ impl<S: Source> Archiver<'_, S> {
             chunk.entries.extend(page.entries);
             let bytes = header.chain_bytes - tip.header.chain_bytes;
             let Some(last) = chunk.entries.last() else {
-                let is_due = header.until_ms >= tip.header.until_ms + text::millis(IDLE);
+                let is_due =
+                    header.until_ms >= tip.header.until_ms + text::millis(IDLE) || self.catalog.lock().is_doubted(&tip);
                 return Ok(is_due.then(|| self.unsent(chunk, false)));
             };
             match (last.state_checksum, page.has_more) {
@@ -158,7 +159,7 @@ impl<S: Source> Archiver<'_, S> {
     async fn gap(&self, group: u32, tip: &Tip) -> Result<Option<Unsent>, Error> {
         let chain = self.archive.chain(group);
         if let Some(number) = chain.last_number(Some(tip.number)).await? {
-            self.set_tip(group, chain.tip_at(number).await?);
+            self.set_tip(group, self.archive.tip_at(group, number).await?);
             return Ok(None);
         }
         let page = self.read(group, index_after(tip.header.last)).await?;

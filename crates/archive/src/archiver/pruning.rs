@@ -61,6 +61,10 @@ impl<S: Source> Archiver<'_, S> {
     async fn proven_catalog(&self, proof: &mut Option<Inspection>) -> Result<Option<Catalog>, Error> {
         self.reread_bases().await?;
         let mut catalog = self.catalog.lock().clone();
+        if let Some((_, text)) = catalog.bases.unreadable {
+            // It is unknown which chunks that base needs.
+            return Err(Error::Store(text));
+        }
         let Some(newest) = self.newest_good_base().filter(|_| !catalog.bases.has_newer) else { return Ok(None) };
         if split(&catalog, self.options.keep).0.is_empty() {
             return Ok(Some(catalog));

@@ -7,41 +7,52 @@ use tokio::time::{sleep, timeout};
 
 use super::{Archiver, LOOK};
 use crate::chunk::index_after;
-use crate::source::Source;
-use crate::{Error, text};
+use crate::source::{Page, Source};
+use crate::{Error, Monitor, Store, text};
 
 /// How long a stop may take. Kubernetes kills a pod after 30 s.
 const STOP: Duration = Duration::from_secs(20);
 /// How long the cluster has to say where a log ends. It may have been stopped first.
 const ANSWER: Duration = Duration::from_secs(5);
 
+/// Waits for as long as a stop may take, and says what is left behind.
+pub(super) async fn time_out(store: &Store, monitor: &Monitor) -> Error {
+    monitor.log("archives the last entries, and stops");
+    sleep(STOP).await;
+    let left = match monitor.health().until_ms {
+        Some(ms) => format!("nothing after {} can be restored", text::time(ms)),
+        None => "the newest work cannot be restored".to_owned(),
+    };
+    Error::Store(format!(
+        "expected to complete {store} within {STOP:?} of the stop, but {left} until an archiver runs again"
+    ))
+}
+
+/// The result of `read`, or a warning.
+pub(super) async fn end_of_log(
+    group: u32,
+    read: impl Future<Output = Result<Page, Error>>,
+    monitor: &Monitor,
+) -> Option<Page> {
+    let end = timeout(ANSWER, read).await.ok().and_then(Result::ok);
+    if end.is_none() {
+        monitor.log(&format!("warning: Raft group {group} does not answer, so the archive may lack its last entries"));
+    }
+    end
+}
+
 impl<S: Source> Archiver<'_, S> {
     /// Hurries the other tasks, and waits until all that the cluster has acknowledged by now can be restored.
-    pub(super) async fn finish(&self) -> Result<(), Error> {
-        self.monitor.log("archives the last entries, and stops");
+    pub(super) async fn finish(&self) {
         self.is_stopping.send_replace(true);
-        let all = async {
-            // The first group's answer shows all others.
-            self.finish_chain(1).await;
-            let added: Vec<u32> = self.catalog.lock().tips.keys().copied().filter(|group| *group > 1).collect();
-            join_all(added.into_iter().map(|group| self.finish_chain(group))).await;
-        };
-        timeout(STOP, all).await.map_err(|_| {
-            let until = self.catalog.lock().until_ms().map(|ms| format!(" after {}", text::time(ms)));
-            Error::Store(format!(
-                "expected to complete {} within {STOP:?} of the stop, but nothing{} can be restored until an archiver runs again",
-                self.archive,
-                until.unwrap_or_default()
-            ))
-        })
+        // The first group's entries open the chains of all others.
+        self.finish_chain(1).await;
+        let added: Vec<u32> = self.catalog.lock().tips.keys().copied().filter(|group| *group > 1).collect();
+        join_all(added.into_iter().map(|group| self.finish_chain(group))).await;
     }
 
     async fn finish_chain(&self, group: u32) {
-        let end = timeout(ANSWER, self.read(group, u64::MAX)).await.ok().and_then(Result::ok);
-        if end.is_none() {
-            self.monitor
-                .log(&format!("warning: Raft group {group} does not answer, so the archive may lack its last entries"));
-        }
+        let end = end_of_log(group, self.source.read(group, u64::MAX), self.monitor).await;
         let is_finished = || {
             let Some(end) = &end else { return !self.uploading.lock().contains(&group) };
             let catalog = self.catalog.lock();

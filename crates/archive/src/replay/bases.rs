@@ -6,6 +6,7 @@ use futures::TryStreamExt as _;
 use sha2::{Digest as _, Sha256};
 
 use super::{Cursor, Progress, Replay, Replica, Until};
+use crate::base::Link;
 use crate::chunk::index_after;
 use crate::manifest::{STATE, SavedFile};
 use crate::{Archive, Base, Catalog, Error, Patience, Store, backup, text};
@@ -27,6 +28,15 @@ impl Catalog {
         };
         self.bases().iter().rfind(precedes).ok_or_else(|| absent("before its start"))
     }
+}
+
+fn cursor_after(link: &Link) -> Cursor {
+    Cursor { next: link.number + 1, previous: link.sha256.clone(), until_ms: link.until_ms }
+}
+
+/// Whether an error concerns one base, so that another is worth a try.
+async fn is_of_base(archive: &Archive, error: &Error) -> bool {
+    error.is_obstacle() || error.is_of_store() && archive.answers().await
 }
 
 /// Gives a file of a base to the replica. After an error of the store, it passes over the bytes that the replica has.
@@ -72,10 +82,7 @@ pub(super) async fn install(
     for file in &manifest.files {
         download(&store, file, replica, patience).await?;
     }
-    let cursors = base.groups.iter().filter_map(|group| {
-        let link = group.after.as_ref()?;
-        Some((group.number, Cursor { next: link.number + 1, previous: link.sha256.clone(), until_ms: link.until_ms }))
-    });
+    let cursors = base.groups.iter().filter_map(|group| Some((group.number, cursor_after(group.after.as_ref()?))));
     let progress = Progress {
         cluster_id: archive.cluster_id().to_owned(),
         base: base.name.clone(),
@@ -107,11 +114,11 @@ impl<'a, R: Replica> Replay<'a, R> {
         loop {
             let listed = catalog.tips.iter().map(|(group, tip)| (*group, tip.number)).collect();
             let damage = match install(archive, replica, &base, listed, patience).await {
-                Err(Error::Damaged(text)) => text,
+                Err(error) if is_of_base(archive, &error).await => error,
                 installed => return Ok(Self { damaged_bases, ..Self::at(archive, replica, installed?, patience) }),
             };
             catalog.bases.complete.retain(|other| other.name != base.name);
-            let Ok(older) = catalog.base_for(until, name) else { return Err(Error::Damaged(damage)) };
+            let Ok(older) = catalog.base_for(until, name) else { return Err(damage) };
             patience.monitor.log(&format!("warning: {damage}; tries an older base"));
             damaged_bases.insert(base.name, damage);
             base = older.clone();
@@ -120,7 +127,7 @@ impl<'a, R: Replica> Replay<'a, R> {
 
     /// What is wrong with each base that it has tried in vain.
     pub fn damaged_bases(&self) -> Vec<String> {
-        self.damaged_bases.values().cloned().collect()
+        self.damaged_bases.values().map(Error::to_string).collect()
     }
 
     /// Gives those bases another chance: someone may have repaired them.
@@ -142,10 +149,14 @@ impl<'a, R: Replica> Replay<'a, R> {
         Ok(false)
     }
 
-    /// Installs the newest whole base that is ahead of the replica, which keeps its state until then. `false`: no base is ahead.
+    /// Installs the newest whole base that is ahead of the replica, which keeps its state until then. `false`: there is no way
+    /// to go on.
     pub(crate) async fn rebase(&mut self) -> Result<bool, Error> {
         let bases = self.patience.retry(async || self.archive.read_bases().await).await?.complete;
-        let (own, mut damage) = (self.progress.base.clone(), None);
+        if self.relink(&bases).await? {
+            return Ok(true);
+        }
+        let (own, mut failed) = (self.progress.base.clone(), Vec::new());
         for base in bases.iter().rev().take_while(|base| base.name != own) {
             if !self.is_ahead(base)? {
                 continue;
@@ -157,15 +168,44 @@ impl<'a, R: Replica> Replay<'a, R> {
                         self.patience.monitor.log(&format!("installed the base {}", base.name));
                         return Ok(true);
                     }
-                    Err(error) if error.is_obstacle() => {
+                    Err(error) if is_of_base(&self.archive, &error).await => {
                         self.patience.monitor.log(&format!("warning: {error}"));
-                        self.damaged_bases.insert(base.name.clone(), error.to_string());
+                        self.damaged_bases.insert(base.name.clone(), error);
                     }
                     Err(error) => return Err(error),
                 }
             }
-            damage = self.damaged_bases.get(&base.name).cloned();
+            failed.push(&base.name);
         }
-        damage.map_or(Ok(false), |text| Err(Error::Damaged(text)))
+        // An error of the store must not pass for damage, whose loss may be accepted.
+        match failed.into_iter().filter_map(|name| self.damaged_bases.get(name)).max_by_key(|error| error.is_of_store())
+        {
+            Some(error) if error.is_of_store() => Err(Error::Store(error.to_string())),
+            Some(error) => Err(Error::Damaged(error.to_string())),
+            None => Ok(false),
+        }
+    }
+
+    /// Finds the replica's place in each chain that was written anew, after a loss or under a new URL. The state stays: a replay
+    /// passes over the entries that it has. Returns whether a place has changed.
+    async fn relink(&mut self, bases: &[Base]) -> Result<bool, Error> {
+        let mut has_moved = false;
+        for group in self.replica.groups()? {
+            // The replay reports a chunk that cannot be read.
+            if !self.has_lost_its_place(group).await.unwrap_or(false) {
+                continue;
+            }
+            let next = index_after(self.replica.applied(group)?);
+            let tip = self.patience.retry(async || self.archive.chain(group).tip().await).await?;
+            let Some(tip) = tip.filter(|tip| index_after(tip.header.last) >= next) else { continue };
+            self.progress.listed.insert(group, tip.number);
+            let is_reached = |base: &&Base| base.groups.iter().all(|of| of.number != group || of.last.index < next);
+            if let Some(base) = bases.iter().rfind(is_reached) {
+                let cursor = base.link(group).map(cursor_after).unwrap_or_default();
+                self.progress.base_until_ms = self.progress.until_ms;
+                has_moved |= self.progress.cursors.insert(group, cursor.clone()) != Some(cursor);
+            }
+        }
+        Ok(has_moved)
     }
 }

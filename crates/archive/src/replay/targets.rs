@@ -36,7 +36,14 @@ impl<R: Replica> Replay<'_, R> {
     /// Replays to the end, from a newer base if that leads further. Returns the obstacle that no base leads past.
     pub(crate) async fn catch_up(&mut self) -> Result<Option<Error>, Error> {
         loop {
-            let obstacle = self.repeat(async |replay| replay.pass(None, true).await).await?;
+            let obstacle = match self.repeat(async |replay| replay.pass(None, true).await).await {
+                // A newer base may not need the chunk that the store cannot read.
+                Err(error) if error.is_of_store() && self.archive.answers().await => match self.rebase().await {
+                    Ok(true) => continue,
+                    Ok(false) | Err(_) => return Err(error),
+                },
+                ended => ended?,
+            };
             match self.rebase().await {
                 Ok(true) => {}
                 Ok(false) => return Ok(obstacle),

@@ -349,3 +349,18 @@ async fn a_cluster_that_takes_over_the_address_is_recorded_as_the_successor_but_
     assert!(world.store.exists(&format!("{ID}/successors/{NEW}")).await.unwrap());
     assert!(!world.store.exists(&format!("{NEW}/successors/{ID}")).await.unwrap());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_before_the_store_has_answered_waits_for_it_or_fails() {
+    let world = World::new();
+    world.objects.faults().is_down = true;
+    says(&stopped_after(&world, world.work(2)).await.unwrap_err(), &["the newest work cannot be restored"]);
+    let comes_back = async {
+        pass_async(10 * SECOND).await;
+        world.objects.faults().is_down = false;
+    };
+    futures::join!(stopped_after(&world, world.work(2)), comes_back).0.unwrap();
+    assert_eq!(world.restore(None).await.unwrap().0, world.cluster.states());
+    world.cluster.facts().has_majority = false;
+    stopped_after(&world, world.work(2)).await.unwrap();
+}

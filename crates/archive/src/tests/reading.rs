@@ -81,12 +81,14 @@ async fn a_stopped_standby_is_promoted_without_its_store_with_all_that_it_had_re
     let (world, mut replica, monitor) = (World::new(), Model::default(), Watched::new().monitor);
     standby::run_until(&world.store, None, &mut replica, &monitor, world.archived(world.work(20))).await.unwrap();
     assert_eq!(replica.progress().map(|saved| saved.until_ms), world.catalog().await.until_ms());
-    assert_eq!(cause(World::new().promote_with(&mut replica, &options(true)).await), Cause::Store, "a wrong URL");
+    says(&World::new().promote_with(&mut replica, &options(true)).await.unwrap_err(), &["there is none"]);
     world.objects.faults().is_down = true;
     assert!(!world.promote_with(&mut replica, &options(true)).await.unwrap().is_recorded);
     world.objects.faults().is_down = false;
     assert!(promotion::record(&world.archive(), &options(false), &monitor).await.unwrap());
     assert_eq!(world.archive().promotion().await.unwrap().unwrap().standby_id, "a");
+    world.archive().record_successor(OTHER).await.unwrap();
+    says(&world.promote_with(&mut replica, &options(false)).await.unwrap_err(), &["a copy of", OTHER]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -151,6 +153,12 @@ async fn a_successor_is_named_even_under_force_and_an_unrelated_cluster_is_none(
         );
         options.ignore_successor = true;
         world.promote_with(&mut Model::default(), &options).await.unwrap();
+        (options.standby_id, options.ignore_successor) = ("b".into(), false);
+        assert_eq!(world.promote_with(&mut Model::default(), &options).await.is_err(), is_successor, "{case}");
+        let (archive, monitor) = (world.archive(), Watched::new().monitor);
+        let has_rival =
+            async |own| promotion::refuse_other_successors(&archive, own, &options, &monitor).await.is_err();
+        assert_eq!([has_rival("new").await, has_rival(OTHER).await], [is_successor, false], "{case}");
     }
 }
 
@@ -192,4 +200,42 @@ async fn a_position_stops_its_group_within_a_millisecond_and_the_others_at_that_
     for (until, place) in [(at(2, 0), "before its start"), (at(2, 999), "after its end"), (at(3, 1), "lacks")] {
         says(&world.restore_to(&mut replica, until, false).await.unwrap_err(), &[place]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_chain_that_has_lost_its_tail_is_damaged_until_an_archiver_writes_it_anew() {
+    let (world, mut replica, monitor) = (World::new(), Model::default(), Watched::new().monitor);
+    standby::run_until(&world.store, None, &mut replica, &monitor, world.archived(world.work(20))).await.unwrap();
+    for number in 4..=world.tip().await {
+        world.objects.delete(&World::chunk(number)).await.unwrap();
+    }
+    says(&world.promote_with(&mut replica, &options(false)).await.unwrap_err(), &["lost its newest chunks"]);
+    world.archived(world.work(2)).await;
+    let mut following = replica.clone();
+    world.standby(&mut following, &Watched::new(), pass_async(10 * SECOND)).await;
+    assert_eq!(cause(world.promote_with(&mut replica, &options(false)).await), Cause::Archive);
+    assert_eq!((replica.states(), following.states()), (world.cluster.states(), world.cluster.states()));
+    world.archive().store.below("log").remove().await.unwrap();
+    says(&world.restore_to(&mut replica, Until::End, false).await.unwrap_err(), &["lost its newest chunks"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_unreadable_object_costs_no_work_that_can_be_read() {
+    let (world, mut behind) = (World::new(), Model::default());
+    world.standby(&mut behind, &Watched::new(), world.archived(world.work(2))).await;
+    let chunk = World::chunk(world.tip().await + 1).to_string();
+    world.archived(world.work(3)).await;
+    let base = world.next_day().await.to_string();
+    for (object, mut replica) in
+        [(chunk, behind.clone()), (base, Model::default()), ("PROMOTED".into(), behind.clone())]
+    {
+        world.objects.faults().unreadable = Some(object);
+        let mut following = replica.clone();
+        world.standby(&mut following, &Watched::new(), pass_async(2 * Patience::LIMIT)).await;
+        world.promote_with(&mut replica, &options(true)).await.unwrap();
+        assert_eq!((replica.states(), following.states()), (world.cluster.states(), world.cluster.states()));
+    }
+    world.add_cluster(OTHER, 5, 1).await;
+    world.objects.faults().unreadable = Some(OTHER.into());
+    says(&world.promote_with(&mut behind, &options(true)).await.unwrap_err(), &[OTHER, "--ignore-successor"]);
 }

@@ -139,3 +139,37 @@ async fn a_requested_base_needs_no_archiver_and_comes_after_a_gap() {
         assert_eq!(world.catalog().await.bases().len(), bases);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_object_that_the_store_keeps_refusing_is_damage_unless_it_refuses_all() {
+    for name in ["chunk", "last chunk", "state/states", "MANIFEST.json", "BASE.json", "all"] {
+        let world = World::new();
+        world.archived(world.work(8)).await;
+        let path = match name {
+            "chunk" => World::chunk(5),
+            "last chunk" => World::chunk(world.tip().await),
+            "all" => Path::from("archive"),
+            _ => object(&world.catalog().await.bases()[0], name),
+        };
+        world.objects.faults().unreadable = Some(path.to_string());
+        world.archived(world.work(15)).await;
+        assert_eq!(world.cluster.facts().backups, if name == "all" { 1 } else { 2 }, "{name}");
+        if name != "all" {
+            assert_eq!(world.restore(None).await.unwrap().0, world.cluster.states(), "{name}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_chains_are_a_problem_and_the_new_base_follows_a_chunk_that_exists() {
+    let world = World::new();
+    let story = async {
+        pass_async(10 * SECOND).await;
+        world.archive().store.below("log").remove().await.unwrap();
+        assert_eq!(world.catalog().await.problems().len(), 1);
+        pass_async(5 * SECOND).await;
+    };
+    world.archived(story).await;
+    let catalog = world.archive().checked_catalog().await.unwrap();
+    assert_eq!((catalog.bases().len(), catalog.problems()), (2, vec![]));
+}

@@ -65,6 +65,12 @@ pub trait Inbox: Send + Sync + 'static {
         T: Send + 'static,
         F: FnOnce(Option<Record>, SystemTime) -> (Record, T) + Send + 'static;
 
+    /// Whether its records outlast the loss of the cluster and of the worker's machine. Only then can a restored saga take them for
+    /// proof that a step was not undone; otherwise it waits for an operator. By default they do.
+    fn answers_checks(&self) -> bool {
+        true
+    }
+
     /// Deletes old records, for as long as a participant runs. By default it does nothing.
     fn keep_pruning(&self) -> impl Future<Output = Infallible> + Send {
         std::future::pending()

@@ -37,7 +37,8 @@ const JOB_TIMEOUTS: u32 = 3;
 /// yet, the undo is tried again until the [time-out](Participant::timeout) is over. By then the call cannot take effect any
 /// more.
 ///
-/// After a restore, the cluster checks whether done steps were undone since. The inbox answers that, and no handler or hook runs.
+/// After a restore, the cluster checks whether done steps were undone since. The inbox [may answer that](Inbox::answers_checks),
+/// and no handler or hook runs.
 ///
 /// An undo undoes what this participant did. If an operator [completes](super::Saga::complete) a step that no worker carried out,
 /// there is nothing to undo here.
@@ -269,7 +270,7 @@ impl<I: Inbox> Participant<I> {
         let receiving = more.iter().fold(client.queue(first).worker(), |worker, queue| worker.also(queue));
         // A step that waits here would come before an undo that is due.
         let mut receiving = worker(receiving.prefetch(0).later_steps_first());
-        receiving.answers_checks = true;
+        receiving.answers_checks = shared.inbox.answers_checks();
         if connections.len() == handlers.len() {
             receiving = connections.into_values().fold(receiving, Worker::needing);
         }

@@ -145,7 +145,10 @@ async fn ended(server: &Server, sequence: u64) -> State {
 #[tokio::test]
 async fn a_check_reads_the_inbox_and_changes_no_later_answer() {
     let (server, gateway) = (Server::start(LEASE).await, Gateway::default());
-    let working = Working::start(&server, &gateway, MemoryInbox::new(), false);
+    let folder = tempfile::tempdir().expect("a folder");
+    assert!(!FileInbox::open(folder.path().join("other")).expect("an inbox").answers_checks());
+    let inbox = FileInbox::builder(folder.path().join("inbox")).answers_checks().open().expect("an inbox");
+    let working = Working::start(&server, &gateway, inbox, false);
     let check = |step| server.put_saga("pay", "no JSON", v1::SagaDelivery { check: true, ..step });
     let no_record = State::Dead("NO_RECORD".to_owned());
 

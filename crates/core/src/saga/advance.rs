@@ -57,9 +57,11 @@ impl Instance {
         if self.record.awaits_checks() && self.record.halt_cause().is_none() {
             return self.mark(txn, at, |marks| marks.deferred.insert(at.step));
         }
-        if Steps(self.record.early).has(at.step) {
+        let is_halted_pivot = self.graph.pivot.has(at.step) && self.record.halt_cause().is_some();
+        if Steps(self.record.early).has(at.step) && !is_halted_pivot {
             return self.start_early(txn, at.step);
         }
+        self.screen_branch(txn, at)?;
         if let Some(cause) = self.record.halt_cause() {
             return self.stick_halted(txn, at, cause);
         }
@@ -71,6 +73,9 @@ impl Instance {
     }
 
     fn carry_out(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        if let Some(until_ms) = self.record.kept_pause(at.step) {
+            return self.pause_until(txn, at, until_ms);
+        }
         match self.step(at.step)?.kind() {
             StepKind::Immediate => self.done(txn, at, Why::default()),
             StepKind::Queue | StepKind::Signal | StepKind::Pause => match self.own_key(txn, at)? {

@@ -18,7 +18,7 @@ use crate::saga::message::{self, Found, Withdrawn};
 use crate::saga::outcome::Effect;
 use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
-use crate::saga::{give_up, marked, rule};
+use crate::saga::{give_up, marked, resent_signals, rule};
 use crate::state::Txn;
 
 /// Ends a step that no worker holds.
@@ -90,6 +90,9 @@ pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &CompleteStep) -> Resu
         StepResult::Failed(failure) => Why { code: &failure.code, text: &part.reason },
         StepResult::Done(_) => Why::reason(&part.reason),
     };
+    if resent_signals::is_kept(&saga, at, part, result)? {
+        return resent_signals::keep(txn, saga, at, result, why);
+    }
     if marked::screen(txn, &saga, at, part, result, why)? {
         return Ok(StepCompleted { duplicate: true });
     }

@@ -1,7 +1,6 @@
 //! The steps of a [marked](crate::saga::marked) saga that only the earlier cluster may have carried out. A saga that compensates by
 //! itself takes them for unknown, so that they are undone too. If it cannot name them all, it halts.
 
-use crate::condition::{Read, Root};
 use crate::fault::Fault;
 use crate::planted::{Bug, is_planted};
 use crate::query::HaltCause;
@@ -30,7 +29,7 @@ impl Instance {
     /// The earlier cluster has undone this step, so it was compensating.
     pub(crate) fn follow_lost_undo(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
         // The steps behind this one count too: their undos came first, but may have got stuck.
-        let lost = self.lost_steps(Steps::NONE)?;
+        let lost = self.lost_steps(txn, Steps::NONE)?;
         self.take_for_unknown(txn, lost.queued)?;
         if !lost.unknown_lists.is_empty() {
             self.withdraw_checks(txn)?;
@@ -42,8 +41,9 @@ impl Instance {
 
     /// A required step has had no effect in any cluster. The earlier one may have gone further beside it.
     pub(crate) fn fail_without_effect(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
-        let lost = self.lost_steps(Steps::of(at.step) | self.graph.behind(at.outer()))?;
-        if !lost.unknown_lists.is_empty() {
+        let lost = self.lost_steps(txn, Steps::of(at.step) | self.graph.behind(at.outer()))?;
+        // The earlier cluster may have skipped this step, and completed the saga.
+        if !lost.unknown_lists.is_empty() || self.depends_on_unsure(at) {
             return self.halt(txn, HaltCause::Failure);
         }
         self.take_for_unknown(txn, lost.queued)?;
@@ -53,40 +53,22 @@ impl Instance {
 
     /// An operator records lost steps with their outputs beforehand, but cannot do so for items.
     pub(crate) fn compensate_by_force(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
-        let lost = self.lost_steps(Steps::NONE)?;
+        let lost = self.lost_steps(txn, Steps::NONE)?;
         self.compensate(txn)?;
         self.add_lost_items(txn, lost.lists, None)
     }
 
-    /// Undoes a skipped step that the earlier cluster may have wanted, because an optional step ended otherwise there.
-    pub(crate) fn undo_lost_fallback(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
-        // Without proof, the fallback may be all that stands. An operator has decided that.
-        let is_proven = self.is_proving() && self.record.proof.as_ref().is_some_and(|proof| !proof.unproven);
-        if !is_proven || !self.may_be_fallback(at.step) || is_planted(Bug::FallbackKept) {
-            return Ok(());
-        }
-        if !self.step(at.step)?.undo.is_empty() {
-            self.settle_effect(txn, at, Effect::Unknown)?;
-            return self.undo(txn, at);
-        }
-        if self.graph.undoable.has(at.step) { self.lack_proof(txn) } else { Ok(()) }
-    }
-
-    fn may_be_fallback(&self, step: u32) -> bool {
-        let is_of_step = |read: &Read| !matches!(read, Read::Text(Root::Input | Root::Item));
-        let mut earlier = self.graph.visible_to(step).iter().filter_map(|step| self.definition.step(step));
-        self.expressions.when(step).is_some_and(|when| when.reads().iter().any(is_of_step))
-            && earlier.any(|step| step.optional)
-    }
-
     /// `never_done`: steps that are known to have had no effect.
-    fn lost_steps(&self, never_done: Steps) -> Result<LostSteps, Fault> {
+    fn lost_steps(&mut self, txn: &mut Txn<'_>, never_done: Steps) -> Result<LostSteps, Fault> {
         let mut lost = LostSteps::default();
         if !self.is_proving() || is_planted(Bug::LostStepsKept) {
             return Ok(lost);
         }
         let ended = Steps(self.record.done) | Steps(self.record.early);
         for step in self.graph.undoable.without(ended | never_done).iter() {
+            if self.is_never_wanted(txn, step)? {
+                continue;
+            }
             let source = self.expressions.path(step).and_then(|path| self.source(path));
             if self.graph.chain(step).is_none() {
                 lost.queued.insert(step);

@@ -83,7 +83,8 @@ impl SagaRecord {
         self.halt_cause().is_some() && self.open(at).is_some_and(|open| open.stuck && !open.undo)
     }
 
-    fn set_halt(&mut self, cause: Option<HaltCause>) {
+    /// Sets the cause of its halt, whatever it was.
+    pub(super) fn set_halt(&mut self, cause: Option<HaltCause>) {
         if let Some(restored) = &mut self.restored {
             restored.halt = cause.map(i32::from);
         }

@@ -57,6 +57,9 @@ impl Instance {
             marks.failed.remove(at.step);
         })?;
         self.note(txn, SagaEventKind::StepDone, Some(at), why);
+        if self.step(at.step)?.optional {
+            self.note_unsure(at.step);
+        }
         if self.graph.pivot.has(at.step) {
             self.hint_pivot(txn);
             self.end_deadline(txn);
@@ -119,8 +122,12 @@ impl Instance {
         match (has_turned, is_optional) {
             (true, _) => Ok(()),
             (false, true) if self.keeps_in_doubt(at, effect)? => self.halt(txn, HaltCause::Failure),
+            // The earlier cluster has either compensated, or gone on without this step.
+            (false, true) if why.code == STEP_UNDONE && self.is_proving() => {
+                self.go_on_without(txn, at, is_unknown)?;
+                self.halt(txn, HaltCause::Failure)
+            }
             (false, true) => self.go_on_without(txn, at, is_unknown),
-            // An optional step proves nothing: it is also undone in a saga that goes on.
             (false, false) if why.code == STEP_UNDONE && self.is_proving() => self.follow_lost_undo(txn, at),
             (false, false) if effect == Effect::NoneAtAll => self.fail_without_effect(txn, at),
             (false, false) => self.fail_saga(txn, at),
@@ -131,6 +138,7 @@ impl Instance {
     /// saga that completes would never undo it.
     fn go_on_without(&mut self, txn: &mut Txn<'_>, at: At, is_unknown: bool) -> Result<(), Fault> {
         self.mark(txn, at, |marks| marks.done.insert(at.step))?;
+        self.note_unsure(at.step);
         let is_in_doubt = is_unknown && !self.step(at.step)?.undo.is_empty() && txn.header.has(Feature::UndoInDoubt);
         if is_in_doubt && !is_planted(Bug::DoubtNotUndone) { self.undo(txn, at) } else { Ok(()) }
     }
@@ -198,6 +206,7 @@ impl Instance {
         self.end_deferrals(txn, None)?;
         self.enter(txn, SagaPhase::Compensating);
         self.end_deadline(txn);
+        remove(&mut self.record.early, self.graph.pivot);
         let done_early = Steps(self.record.early).without(Steps(self.record.failed)) & self.graph.undoable;
         add(&mut self.record.done, done_early);
         for open in self.record.open.clone().into_iter().filter(|open| !open.undo) {
@@ -263,7 +272,11 @@ impl Instance {
     /// Whether a failure of this step makes the saga compensate, whatever is known of the effect of the step.
     pub(crate) fn fails_saga(&self, at: At) -> Result<bool, Fault> {
         let from_pivot_on = self.graph.pivot | self.graph.after_pivot();
-        Ok(self.phase()? == SagaPhase::Running && !self.step(at.step)?.optional && !from_pivot_on.has(at.outer()))
+        let is_undo = self.record.open(at).is_some_and(|open| open.undo);
+        Ok(self.phase()? == SagaPhase::Running
+            && !is_undo
+            && !self.step(at.step)?.optional
+            && !from_pivot_on.has(at.outer()))
     }
 
     /// A person gives up a stuck step after the pivot, or a stuck undo.

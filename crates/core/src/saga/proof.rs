@@ -39,6 +39,12 @@ pub(crate) struct ProofRecord {
     /// Whether a worker has received the pivot.
     #[prost(bool, tag = "6")]
     pub pivot_leased: bool,
+    /// The [unsure](crate::saga::lost_branches) steps, also from earlier restores.
+    #[prost(uint32, tag = "7")]
+    pub unsure: u32,
+    /// The pauses that may have been closed for lack of proof. They keep their ends.
+    #[prost(message, repeated, tag = "8")]
+    pauses: Vec<OpenStep>,
 }
 
 impl SagaRecord {
@@ -55,6 +61,19 @@ impl SagaRecord {
     /// The same, to change it.
     pub(crate) fn check_mut(&mut self, at: At) -> Option<&mut OpenStep> {
         self.proof.as_mut()?.checks.iter_mut().find(|check| check.at() == at)
+    }
+
+    /// When a pause ends that had begun before, on cluster time.
+    pub(crate) fn kept_pause(&self, step: u32) -> Option<u64> {
+        self.proof.as_ref()?.pauses.iter().find(|pause| pause.step == step).map(|pause| pause.wait_until_ms)
+    }
+
+    fn keep_pauses(&mut self) {
+        let is_new = |open: &OpenStep| open.wait_until_ms != 0 && self.kept_pause(open.step).is_none();
+        let pauses = Vec::from_iter(self.open.iter().copied().filter(is_new));
+        if let Some(proof) = &mut self.proof {
+            proof.pauses.extend(pauses);
+        }
     }
 
     /// Whether open checks keep it from going on.
@@ -83,11 +102,13 @@ impl Instance {
             return Ok(());
         }
         self.withdraw_checks(txn)?;
-        self.record.proof = Some(ProofRecord::default());
+        let ProofRecord { unsure, pauses, .. } = self.record.proof.take().unwrap_or_default();
+        self.record.proof = Some(ProofRecord { unsure, pauses, ..ProofRecord::default() });
         self.send_checks(txn)?;
         if self.record.checks().is_empty() || is_planted(Bug::OpenStepKept) {
             return Ok(());
         }
+        self.record.keep_pauses();
         for open in self.record.open.clone().into_iter().filter(|open| !open.undo && !open.stuck) {
             if let Some(place) = &open.message {
                 message::abandon(txn, place)?;
@@ -173,6 +194,9 @@ impl Instance {
 
     /// A step has ended, and no inbox has said so. A partner answers a repeated key with its old result, even after the undo.
     pub(crate) fn note_unproven(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        if !self.step(at.step)?.queue.is_empty() {
+            self.note_unsure(at.step);
+        }
         let needs_proof = self.is_proving() && !self.step(at.step)?.undo.is_empty();
         if needs_proof && self.marks(txn, at.item)?.succeeded().has(at.step) { self.lack_proof(txn) } else { Ok(()) }
     }
@@ -204,6 +228,7 @@ impl Instance {
     /// Halts it if a step lacks proof. An earlier halt keeps its cause, so that a retry which is meant for that cause vouches for nothing.
     pub(crate) fn halt_if_unproven(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
         if self.is_unproven() && self.record.halt_cause().is_none() {
+            self.record.keep_pauses();
             self.halt(txn, HaltCause::Unproven)
         } else {
             Ok(())

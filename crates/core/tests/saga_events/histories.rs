@@ -206,5 +206,5 @@ fn the_event_of_a_pivot_waits_for_the_checks() {
     shop.works("pay");
     restore(&mut shop);
     shop.sends(vec![event("o-1", "Approved", "")]);
-    assert_eq!(shop.takes(), taken(0, 1, 0));
+    assert_eq!((shop.takes(), shop.phase("o-1")), (taken(1, 0, 0), Some(SagaPhase::Running)));
 }

@@ -36,6 +36,7 @@ pub struct FileInbox {
     /// `None`: it is being dropped.
     changes: Option<mpsc::Sender<Change>>,
     writer: Option<JoinHandle<()>>,
+    answers_checks: bool,
 }
 
 /// Options for a [`FileInbox`].
@@ -45,6 +46,7 @@ pub struct FileInboxBuilder {
     path: PathBuf,
     keep: Duration,
     max_bytes: u64,
+    answers_checks: bool,
 }
 
 impl FileInboxBuilder {
@@ -58,6 +60,13 @@ impl FileInboxBuilder {
     /// The maximum size of all records, in bytes. Past it, new calls are refused. Default 1 GiB.
     pub fn max_bytes(mut self, bytes: u64) -> Self {
         self.max_bytes = bytes;
+        self
+    }
+
+    /// Lets restored sagas [rely on this inbox](Inbox::answers_checks). Set it only if a worker on another machine gets this very
+    /// file: an empty one would pass a refunded step as never undone. By default, such sagas wait for an operator.
+    pub fn answers_checks(mut self) -> Self {
+        self.answers_checks = true;
         self
     }
 
@@ -75,7 +84,7 @@ impl FileInboxBuilder {
             }
         });
         let writer = writer.map_err(|error| InboxError::File { path: self.path, error })?;
-        Ok(FileInbox { changes: Some(changes), writer: Some(writer) })
+        Ok(FileInbox { changes: Some(changes), writer: Some(writer), answers_checks: self.answers_checks })
     }
 }
 
@@ -99,7 +108,7 @@ impl FileInbox {
     /// # }
     /// ```
     pub fn builder(path: impl AsRef<Path>) -> FileInboxBuilder {
-        FileInboxBuilder { path: path.as_ref().to_owned(), keep: KEEP, max_bytes: MAX_BYTES }
+        FileInboxBuilder { path: path.as_ref().to_owned(), keep: KEEP, max_bytes: MAX_BYTES, answers_checks: false }
     }
 }
 
@@ -159,5 +168,9 @@ impl Inbox for FileInbox {
         writer.send(Change { key: key.to_owned(), change, made }).await.map_err(|_| InboxError::Closed)?;
         answer.await.map_err(|_| InboxError::Closed)??;
         told.lock().unwrap_or_else(PoisonError::into_inner).take().ok_or(InboxError::Closed)
+    }
+
+    fn answers_checks(&self) -> bool {
+        self.answers_checks
     }
 }

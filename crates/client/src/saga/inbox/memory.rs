@@ -50,4 +50,8 @@ impl Inbox for MemoryInbox {
         table.put(key.to_owned(), record);
         Ok(told)
     }
+
+    fn answers_checks(&self) -> bool {
+        false
+    }
 }

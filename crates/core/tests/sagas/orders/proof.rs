@@ -11,7 +11,7 @@ use ticketrail_core::query::{BreakerState, HaltCause};
 
 use super::marked::{HOUR, force, is_halted, ship};
 use super::*;
-use crate::sagas::histories::{cancel, complete, is_refused, retry, shows};
+use crate::sagas::histories::{cancel, complete, completed, is_refused, retry, shows};
 
 const PAY: &str = "payment.hold";
 const RESERVE: &str = "stock.reserve";
@@ -203,6 +203,8 @@ fn an_optional_step_is_undone_only_after_a_rejection() -> Done {
         world.restore(0)?;
         if is_answered {
             inbox(&mut world, "courier.own", &undone())?;
+            is_halted(&world, "ship", HaltCause::Failure)?;
+            retry(&mut world, "ship")?;
         } else {
             world.pass(120_000)?;
             is_halted(&world, "courier", HaltCause::Failure)?;
@@ -239,7 +241,6 @@ fn signals_and_pauses_pass_neither_the_pivot_nor_the_end_before_the_checks() -> 
         world.pass(2_000)?;
         assert_eq!(info(&world)?.phase, Running);
         inbox(&mut world, PAY, &acked(""))?;
-        complete(&mut world, "accept", done(""))?;
         assert_eq!(info(&world)?.phase, Completed);
     }
     Ok(())
@@ -310,6 +311,92 @@ fn a_cancel_is_too_late_only_once_the_pivot_is_leased_again() -> Done {
     retry(&mut world, "ship")?;
     take(&mut world, "ship", 1)?;
     is_refused(&force(&mut world)?, "SagaTooLate");
+    Ok(())
+}
+
+#[test]
+fn the_signal_of_a_pivot_is_kept_but_passes_no_halt() -> Done {
+    for is_early in [true, false] {
+        let mut world = running(vec![pay(), SagaStep { pivot: true, ..signal("accept") }], 0)?;
+        world.restore(0)?;
+        if is_early {
+            complete(&mut world, "accept", done("yes"))?;
+        }
+        work_off(&mut world, PAY)?;
+        assert_eq!(complete(&mut world, "accept", done("yes"))?, completed(is_early));
+        shows(&world, Running, "NEEDS_REVIEW", &[]);
+        retry(&mut world, "accept")?;
+        assert_eq!(info(&world)?.phase, Completed);
+    }
+    Ok(())
+}
+
+#[test]
+fn an_overdue_undo_of_a_fallback_does_not_compensate_its_saga() -> Done {
+    let mut world = running(vec![courier(), when("steps.courier.failed", reserve()), pivot()], 0)?;
+    world.restore(0)?;
+    inbox(&mut world, "courier.own", &acked(""))?;
+    deliveries(&mut world, Receive { lease_ms: HOUR, ..with_inbox("stock.release", 1) })?;
+    world.pass(12 * 60_000)?;
+    shows(&world, Running, "NEEDS_REVIEW", &[]);
+    Ok(())
+}
+
+#[test]
+fn a_step_that_may_have_ended_otherwise_decides_no_payment() -> Done {
+    let quote = || step("quote", "quote", "");
+    let mut world =
+        running(vec![SagaStep { optional: true, window_ms: 5_000, ..quote() }, when("steps.quote.done", pay())], 0)?;
+    world.restore(0)?;
+    world.pass(6_000)?;
+    is_halted(&world, "pay", HaltCause::Unproven)?;
+    retry(&mut world, "pay")?;
+    shows(&world, Completed, "", &[("pay", Skipped)]);
+
+    let mut world = running(vec![quote(), when("steps.quote.output.ok", pay())], 0)?;
+    world.restore(0)?;
+    answer(&mut world, "quote", &acked(r#"{"ok": true}"#))?;
+    is_halted(&world, "pay", HaltCause::Unproven)
+}
+
+#[test]
+fn no_effect_is_no_proof_for_a_step_that_the_lost_cluster_may_have_skipped() -> Done {
+    let mut world = restored(vec![courier(), when("steps.courier.done", reserve()), ship()])?;
+    inbox(&mut world, PAY, &acked(""))?;
+    inbox(&mut world, "courier.own", &acked(""))?;
+    inbox(&mut world, RESERVE, &Verdict::NoEffect(failure("NO")))?;
+    is_halted(&world, "reserve", HaltCause::Failure)
+}
+
+#[test]
+fn an_unproven_saga_hears_of_a_failed_signal() -> Done {
+    let mut world = restored(vec![signal("accept"), ship()])?;
+    work_off(&mut world, PAY)?;
+    assert_eq!(complete(&mut world, "accept", StepResult::Failed(failure("NO")))?, completed(false));
+    is_halted(&world, "accept", HaltCause::Failure)
+}
+
+#[test]
+fn a_pause_keeps_its_end_while_proof_is_lacking() -> Done {
+    for pivot in [false, true] {
+        let mut world = restored(vec![SagaStep { wait_ms: 20_000, pivot, ..step("rest", "", "") }])?;
+        let until = world.now.cluster + 20_000;
+        world.pass(10_000)?;
+        work_off(&mut world, PAY)?;
+        retry(&mut world, "rest")?;
+        assert_eq!(step_info(&world, "rest")?.wait_until.map(|at| at.0), Some(until));
+    }
+    Ok(())
+}
+
+#[test]
+fn a_list_that_no_cluster_can_have_wanted_is_not_undone() -> Done {
+    let mut steps = [vec![pay()], lines()].concat();
+    steps[1].when = "input.total > 100".into();
+    let mut world = running(steps, 2)?;
+    world.restore(0)?;
+    force(&mut world)?;
+    shows(&world, Compensating, "", &[("pay", Undoing)]);
     Ok(())
 }
 

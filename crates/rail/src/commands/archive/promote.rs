@@ -84,7 +84,7 @@ pub(super) async fn run(args: PromoteArgs, format: Format) -> Result<Exit, Failu
         Some(finished) => repeat(&args, finished, &monitor).await?,
         None => promote(&args, &monitor).await?,
     };
-    if !finished.progress.is_recorded {
+    if !finished.progress.is_recorded && finished.progress.end.is_some() {
         output::say(
             "warning: the archive has no record of this promotion, so a second one would pass; run this command again once the \
              store is back, even while the node runs",
@@ -144,10 +144,16 @@ async fn repeat(args: &PromoteArgs, mut finished: Finished, monitor: &Monitor) -
     let (store, mut options) = (args.place.open()?, args.options(&finished.standby_id, true));
     let (archive, until_ms) = (Archive::of(&store, from), finished.progress.until_ms);
     options.now_ms = finished.age.map_or(options.now_ms, |age| until_ms + output::millis(age));
-    if promotion::record(&archive, &options, monitor).await.map_err(|error| refused(error, None))? {
+    if finished.progress.end.is_none() {
+        // Version 0.3.0 has most likely recorded it, and its repeat needed no archive.
+        (options.store_timeout, options.ignore_promotion) = (Duration::ZERO, true);
+        finished.progress.is_recorded = promotion::record(&archive, &options, monitor).await.unwrap_or(false);
+    } else if promotion::record(&archive, &options, monitor).await.map_err(|error| refused(error, None))? {
         finished.progress.is_recorded = true;
         record_successor(&store, &finished).await;
-        output::say("the promotion is now recorded in the archive");
+        let alone = promotion::refuse_other_successors(&archive, &finished.cluster.cluster_id, &options, monitor).await;
+        alone.map_err(|error| refused(error, None))?;
+        output::say("the archive now records that its cluster was replaced");
         let catalog = Patience::new(options.store_timeout, monitor).retry(async || archive.catalog().await).await?;
         if let Some(end) = catalog.until_ms().filter(|end_ms| *end_ms > until_ms).map(time) {
             output::say(format!(
@@ -180,10 +186,15 @@ fn refused(error: Error, state: Option<&Progress>) -> Failure {
         (Error::Store(_) | Error::Denied(_), Some((until, 0))) => {
             format!("run this again once the store works, or pass --without-store to promote the state of {until}")
         }
-        (Error::Store(_) | Error::Denied(_) | Error::NotFound(_), Some((until, unread @ 1..))) => format!(
+        (Error::Store(_) | Error::Denied(_), Some((until, unread @ 1..))) => format!(
             "run this again once the store works: it continues where it was. The archive has at least {unread} more chunks; to \
              give up all work after {until}, pass --without-store and --accept-loss"
         ),
+        (Error::NotFound(_), Some((until, _))) => {
+            format!(
+                "check the URL. If the archive is gone, --without-store --accept-loss promotes the state of {until}"
+            )
+        }
         (_, _) => return error.into(),
     };
     Failure { next: Some(next), ..Failure::from(error) }
