@@ -31,6 +31,9 @@ pub(crate) struct StuckLine {
     pub(crate) give_up: String,
     /// Whether it is stuck with the code `RESTORED`.
     pub(crate) restored: bool,
+    /// Why its saga is halted after a restore.
+    #[serde(skip)]
+    pub(crate) halted_by: Option<String>,
     /// Whether one of its attempts may have had an effect.
     #[serde(skip)]
     in_doubt: bool,
@@ -62,6 +65,7 @@ impl StuckLine {
                 done: done.unwrap_or_default(),
                 give_up,
                 restored: step.restored,
+                halted_by: saga.halted_by.clone(),
                 in_doubt: !undo && has_ended_in_doubt(saga, step),
             }
         };

@@ -242,17 +242,7 @@ pub(super) async fn stuck(
 fn suggest(client: &Client, lines: &[StuckLine]) {
     let (restored, lines): (Vec<&StuckLine>, Vec<&StuckLine>) = lines.iter().partition(|line| line.restored);
     if let Some(first) = restored.first() {
-        let all = |verb, options| command_in(client.namespace(), verb, &[&first.definition], options);
-        output::say(
-            "RESTORED: the saga may have passed its pivot, or been undone, after the restored moment. Check, then decide the first one:",
-        );
-        output::say(format!("  {}  # it continues, with a full new deadline", first.mend));
-        output::say(format!("  {}  # the steps that it has reached are undone", first.give_up));
-        output::say(format!(
-            "`{}` and `{}` decide all of that definition; add --dry-run to see which",
-            all("saga retry", "--all --code RESTORED --reason WHY"),
-            all("saga cancel", "--all --force --reason WHY")
-        ));
+        suggest_decision(client, first);
     }
     let (lists, steps): (Vec<&StuckLine>, Vec<&StuckLine>) = lines.into_iter().partition(|line| line.mend.is_empty());
     if let Some(first) = steps.first() {
@@ -271,4 +261,32 @@ fn suggest(client: &Client, lines: &[StuckLine]) {
         output::say("a step whose list cannot be read can only be given up; the saga then goes on without its items:");
         lists.iter().for_each(|line| output::say(format!("  {}", line.give_up)));
     }
+}
+
+/// Prints the commands that decide a saga which is stuck after a restore, and others like it.
+fn suggest_decision(client: &Client, first: &StuckLine) {
+    let cause = first.halted_by.as_deref().unwrap_or_default();
+    let all = |verb: &str, options: &str| command_in(client.namespace(), verb, &[&first.definition], options);
+    output::say(
+        "RESTORED: the saga may have passed its pivot, or been undone, after the restored moment. Check, then decide the first one:",
+    );
+    if cause != "undone" {
+        output::say(format!("  {}  # it continues, with a full new deadline", first.mend));
+    }
+    output::say(format!("  {}  # the steps that it has reached are undone", first.give_up));
+    let advice = match cause {
+        "undone" => {
+            format!("`{}` undoes all with this cause", all("saga cancel", "--all --force --cause undone --reason WHY"))
+        }
+        "unproven" => format!(
+            "`{}` continues all with this cause, and vouches that none of their steps was undone",
+            all("saga retry", "--all --code RESTORED --cause unproven --reason WHY")
+        ),
+        _ => format!(
+            "`{}` and `{}` decide all of that definition, but unproven ones continue only with --cause unproven",
+            all("saga retry", "--all --code RESTORED --reason WHY"),
+            all("saga cancel", "--all --force --reason WHY")
+        ),
+    };
+    output::say(format!("{advice}; add --dry-run to see which"));
 }
