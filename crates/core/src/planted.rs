@@ -107,6 +107,13 @@ bugs! {
     FallbackKept "fallback-kept" "a skipped step that the lost cluster may have carried out is not undone",
     SilenceUndoes "silence-undoes" "a marked saga undoes an optional step that no worker has answered",
     CancelHidden "cancel-hidden" "stuck steps keep showing the first cause of a halt",
+    LateUndoCompensates "late-undo-compensates" "a saga compensates when the undo of its skipped fallback is overdue",
+    ChildUnmarked "child-unmarked" "a saga that a repeated commit starts is not marked",
+    // In `core`, in the branches of a marked saga: see `OF_LOST_TAILS`.
+    BranchUnasked "branch-unasked" "a step that may have ended otherwise in the lost cluster decides a payment",
+    PlainOutputSure "plain-output-sure" "a worker without an inbox is trusted to repeat its output",
+    SkippedStepProves "skipped-step-proves" "`no_effect` counts as proof for a step that the lost cluster may have skipped",
+    UndoneOptionPasses "undone-option-passes" "a saga goes on unasked without an optional step that the lost cluster has undone",
     // In `core`, where a saga starts.
     ResentUnmarked "resent-unmarked" "the saga of a start that is resent after a restore is not marked",
     // In `core`, where an event is copied.
@@ -183,9 +190,18 @@ impl Bug {
         Bug::FallbackKept,
         Bug::SilenceUndoes,
         Bug::CancelHidden,
+        Bug::LateUndoCompensates,
+        Bug::ChildUnmarked,
     ];
-    /// The bugs of the participants in `tests/lost_tail`, which catches these and most bugs of restores.
-    pub const OF_LOST_TAILS: &'static [Bug] = &[Bug::CheckRunsHandler, Bug::ChecksUnasked];
+    /// The bugs of branches and of participants. `tests/lost_tail` catches these, and most bugs of restores.
+    pub const OF_LOST_TAILS: &'static [Bug] = &[
+        Bug::BranchUnasked,
+        Bug::PlainOutputSure,
+        Bug::SkippedStepProves,
+        Bug::UndoneOptionPasses,
+        Bug::CheckRunsHandler,
+        Bug::ChecksUnasked,
+    ];
     /// The bugs of dependencies. Their histories catch these, in `tests/partners`.
     pub const OF_DEPENDENCIES: &'static [Bug] = &[Bug::SlotsLeak, Bug::OldLeaseCloses];
 }

@@ -42,6 +42,7 @@ pub(crate) mod parts;
 pub(crate) mod preview;
 mod proof;
 pub(crate) mod put;
+pub(crate) mod repeated_starts;
 mod resent_signals;
 pub(crate) mod retry;
 pub(crate) mod review;

@@ -382,6 +382,8 @@ fn each_planted_bug_is_caught() -> std::io::Result<()> {
         (Bug::FallbackKept, "sagas::orders::proof::a_fallback_that_is_skipped_here_is_undone"),
         (Bug::SilenceUndoes, "sagas::orders::proof::an_optional_step_is_undone_only_after_a_rejection"),
         (Bug::CancelHidden, "sagas::orders::proof::a_stuck_step_shows_a_later_cancel"),
+        (Bug::LateUndoCompensates, "sagas::orders::proof::an_overdue_undo_of_a_fallback_does_not_compensate_its_saga"),
+        (Bug::ChildUnmarked, "sagas::orders::restores::a_step_that_may_have_run_before_starts_marked_sagas"),
     ];
     crate::planting::are_caught(Bug::OF_RESTORES, &caught)
 }

@@ -15,8 +15,8 @@ use crate::queue::{cancel, enqueue, reschedule, settle};
 use crate::refs::QueueRef;
 use crate::rejection::{Part, Rejection, RejectionRecord, invalid};
 use crate::reply::Answered;
-use crate::saga::change;
 use crate::saga::change::{SagaChange, SagaOutcome, SagaResult, SagaVerb};
+use crate::saga::{change, repeated_starts};
 use crate::schedule::target;
 use crate::singleton::fence::Fence;
 use crate::state::Txn;
@@ -158,7 +158,8 @@ pub(crate) fn run(txn: &mut Txn<'_>, commit: &Commit) -> Result<Answered, Error>
     let mut namespace = OneNamespace { atomic: commit.atomic, first: fenced };
     // Sagas start before the messages are acked. If an ack is refused, so is the whole commit.
     let replaces_acked = txn.rules == Rules::Current && replaces_acked(commit);
-    for (number, part) in (0u32..).zip(&commit.saga) {
+    let marked = repeated_starts::mark(txn, commit)?;
+    for (number, part) in (0u32..).zip(marked.as_ref().unwrap_or(&commit.saga)) {
         let outcome = carry_out(txn, commit, Part::Saga(number), SagaOutcome::Rejected, |txn| {
             change::check_new(txn, part)?;
             let outcome = change::run(txn, part, replaces_acked)?;

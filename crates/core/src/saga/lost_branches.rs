@@ -20,7 +20,7 @@ impl Instance {
 
     /// Whether the earlier cluster may have decided otherwise about carrying out a step.
     pub(crate) fn depends_on_unsure(&self, at: At) -> bool {
-        !(self.unsure_reads(at.step) | self.unsure_reads(at.outer())).is_empty()
+        !(self.unsure_reads(at.step) | self.unsure_reads(at.outer())).is_empty() && !is_planted(Bug::SkippedStepProves)
     }
 
     /// Halts before a step with an undo is decided by an unsure one.
@@ -37,7 +37,7 @@ impl Instance {
         } else {
             !reads.iter().all(is_answered)
         };
-        if needs_person { self.lack_proof(txn) } else { Ok(()) }
+        if needs_person && !is_planted(Bug::BranchUnasked) { self.lack_proof(txn) } else { Ok(()) }
     }
 
     /// Undoes a skipped step that the earlier cluster may have wanted, because an optional step ended otherwise there.

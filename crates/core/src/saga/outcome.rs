@@ -123,8 +123,12 @@ impl Instance {
             (true, _) => Ok(()),
             (false, true) if self.keeps_in_doubt(at, effect)? => self.halt(txn, HaltCause::Failure),
             // The earlier cluster has either compensated, or gone on without this step.
-            (false, true) if why.code == STEP_UNDONE && self.is_proving() => {
+            (false, true) if why.code == STEP_UNDONE && self.is_proving() && !is_planted(Bug::UndoneOptionPasses) => {
                 self.go_on_without(txn, at, is_unknown)?;
+                // Nobody looks up a saga that is only overdue, and its retry would not run this step again.
+                if self.record.halt_cause() == Some(HaltCause::Deadline) {
+                    self.record.set_halt(None);
+                }
                 self.halt(txn, HaltCause::Failure)
             }
             (false, true) => self.go_on_without(txn, at, is_unknown),
@@ -272,7 +276,7 @@ impl Instance {
     /// Whether a failure of this step makes the saga compensate, whatever is known of the effect of the step.
     pub(crate) fn fails_saga(&self, at: At) -> Result<bool, Fault> {
         let from_pivot_on = self.graph.pivot | self.graph.after_pivot();
-        let is_undo = self.record.open(at).is_some_and(|open| open.undo);
+        let is_undo = self.record.open(at).is_some_and(|open| open.undo) && !is_planted(Bug::LateUndoCompensates);
         Ok(self.phase()? == SagaPhase::Running
             && !is_undo
             && !self.step(at.step)?.optional

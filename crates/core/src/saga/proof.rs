@@ -194,7 +194,7 @@ impl Instance {
 
     /// A step has ended, and no inbox has said so. A partner answers a repeated key with its old result, even after the undo.
     pub(crate) fn note_unproven(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
-        if !self.step(at.step)?.queue.is_empty() {
+        if !self.step(at.step)?.queue.is_empty() && !is_planted(Bug::PlainOutputSure) {
             self.note_unsure(at.step);
         }
         let needs_proof = self.is_proving() && !self.step(at.step)?.undo.is_empty();

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ticketrail_core::command::SagaStep;
 use ticketrail_core::query::{HaltCause, SagaPhase};
 
-use super::shapes::{self, PAYMENTS, SHIP};
+use super::shapes::{self, PAYMENTS, QUOTE, RATE, SHIP};
 use super::shop::Account;
 use super::story::Story;
 use super::{Inboxes, Outcome};
@@ -23,17 +23,27 @@ pub(super) enum Rule {
     CommittedOnce,
     /// A restore lists each saga whose outcome is still open.
     Listed,
-    /// Where all workers have inboxes and answer, nobody is asked for proof.
+    /// No saga completes unasked without an optional step that a lost cluster has refunded.
+    RefundIsSeen,
+    /// Where all workers have inboxes and answer, nobody is asked for proof, unless a payment depends on an optional step without an undo.
     InboxesSuffice,
     /// Each saga ends, and completes exactly if its order has shipped.
     EndsAsInLedger,
 }
 
 impl Story {
+    fn has_step(&self, name: &str) -> bool {
+        self.definition.steps.iter().any(|step| step.name == name)
+    }
+
+    /// Whether an earlier step chooses between the two ways to pay.
+    pub(super) fn has_branches(&self) -> bool {
+        self.has_step(QUOTE) || self.has_step(RATE)
+    }
+
     /// An order without a pivot ships when its saga completes.
     pub(super) fn has_shipped(&self) -> bool {
-        let has_step = self.definition.steps.iter().any(|step| step.name == SHIP);
-        if has_step { self.shop.account(SHIP).stands() } else { self.has_completed }
+        if self.has_step(SHIP) { self.shop.account(SHIP).stands() } else { self.has_completed }
     }
 
     pub(super) fn accounts(&self) -> impl Iterator<Item = (&SagaStep, Account)> {
@@ -54,15 +64,20 @@ impl Story {
         let costs = || self.accounts().filter(|(step, _)| !step.undo.is_empty());
         let payments = if self.is_corrected { 1 } else { self.payments() };
         let is_paid = costs().all(|(step, account)| {
-            if PAYMENTS.contains(&step.name.as_str()) { payments > 0 } else { step.optional || account.stands() }
+            if PAYMENTS.contains(&step.name.as_str()) {
+                payments > 0 && !(self.has_branches() && account.is_refunded)
+            } else {
+                step.optional || account.stands()
+            }
         });
-        let can_prove = inboxes == Inboxes::All && !self.has_later_faults;
+        let can_prove = inboxes == Inboxes::All && !self.has_later_faults && !self.has_step(QUOTE);
         let rules = [
             (Rule::ShippedIsPaid, !has_shipped || is_paid),
             (Rule::ChargedOnce, payments <= 1 && self.accounts().all(|(_, account)| account.charges <= 1)),
             (Rule::UndoneIsRefunded, phase != SagaPhase::Compensated || !costs().any(|(_, account)| account.stands())),
             (Rule::CancelHolds, !(self.is_cancelled && has_shipped)),
             (Rule::CommittedOnce, receipts.iter().collect::<BTreeSet<_>>().len() == receipts.len()),
+            (Rule::RefundIsSeen, !(self.has_lost_refund && phase == SagaPhase::Completed && self.lookups.is_empty())),
             (Rule::InboxesSuffice, !(can_prove && self.lookups.contains(&HaltCause::Unproven))),
             (Rule::EndsAsInLedger, phase == if has_shipped { SagaPhase::Completed } else { SagaPhase::Compensated }),
         ];

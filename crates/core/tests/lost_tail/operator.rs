@@ -34,16 +34,18 @@ impl Story {
         self.has_shipped()
             || match cause {
                 HaltCause::Cancelled | HaltCause::Undone => false,
+                HaltCause::Unproven if self.has_branches() => !PAYMENTS.iter().any(|step| self.shop.has_seen(step)),
                 HaltCause::Unproven => !self.accounts().any(|(_, account)| account.is_refunded),
                 // Either is safe.
                 HaltCause::Deadline | HaltCause::Failure => self.dice.one_in(2),
             }
     }
 
-    /// Without an inbox, nothing tells a saga how its optional step ended in a lost cluster, so it may take the other branch. The
+    /// A saga that cannot know how a step ended in a lost cluster may take the other branch. The
     /// runbook has the person who vouched for such an order look at it again.
     pub(super) fn correct_payments(&mut self) {
-        let looks_again = self.lacks_inbox(PAYMENTS[0]) && self.lookups.contains(&HaltCause::Unproven);
+        let may_differ = self.lacks_inbox(PAYMENTS[0]) || self.has_branches();
+        let looks_again = may_differ && self.lookups.contains(&HaltCause::Unproven);
         self.is_corrected = looks_again && self.has_shipped() && self.payments() != 1;
     }
 

@@ -7,7 +7,15 @@ use crate::dice::Dice;
 pub(super) const SHIP: &str = "ship";
 /// The step that waits for the store's signal.
 pub(super) const ACCEPT: &str = "accept";
-/// Two ways to pay. The second is for orders whose first has failed.
+/// An optional step whose end decides how an order is paid.
+pub(super) const QUOTE: &str = "quote";
+/// A step whose output decides that.
+pub(super) const RATE: &str = "rate";
+/// An optional step that costs the customer.
+pub(super) const INSURE: &str = "insure";
+/// Steps that are declined half of the time, so that two clusters often differ.
+pub(super) const FICKLE: [&str; 3] = [QUOTE, "gift", "engrave"];
+/// Two ways to pay, of which an order needs one.
 pub(super) const PAYMENTS: [&str; 2] = ["card", "invoice"];
 pub(super) const INPUT: &str = r#"{"lines":["soup","tea"]}"#;
 const ITEMS: u32 = 2;
@@ -22,7 +30,7 @@ pub(super) fn draw(dice: &mut Dice) -> SagaDefinition {
     let lines = SagaStep { each: "input.lines".into(), ..bare("lines") };
     let accept = SagaStep { signal: true, ..bare(ACCEPT) };
     let [card, invoice] = PAYMENTS.map(undoable);
-    let before = match dice.below(9) {
+    let before = match dice.below(13) {
         0 => vec![undoable("pay")],
         1 => vec![undoable("pay"), work("score"), undoable("reserve"), undoable("pack")],
         2 => vec![
@@ -34,9 +42,17 @@ pub(super) fn draw(dice: &mut Dice) -> SagaDefinition {
         ],
         3 => vec![undoable("pay"), lines, inner(undoable("reserve")), inner(undoable("pack"))],
         4 => vec![lines, inner(optional(undoable("wrap"))), inner(undoable("reserve")), undoable("pay")],
-        5 => vec![undoable("reserve"), optional(undoable("insure")), undoable("pay")],
-        6 => vec![optional(card), SagaStep { when: "steps.card.failed".into(), ..invoice }],
+        5 => vec![undoable("reserve"), optional(undoable(INSURE)), undoable("pay")],
+        6 => vec![optional(card), when("steps.card.failed", invoice)],
         7 => vec![undoable("pay"), SagaStep { wait_ms: 1_000, ..bare("rest") }, optional(work("score"))],
+        8 => vec![optional(work(QUOTE)), when("steps.quote.done", card), when("not steps.quote.done", invoice)],
+        9 => vec![
+            work(RATE),
+            when("has(steps.rate.output.risk)", card),
+            when("not has(steps.rate.output.risk)", invoice),
+        ],
+        10 => vec![undoable("pay"), optional(work("gift")), when("steps.gift.done", work("engrave"))],
+        11 => vec![optional(undoable(INSURE)), work("score")],
         _ => Vec::new(),
     };
     let rest = match dice.below(6) {
@@ -77,6 +93,10 @@ fn work(name: &str) -> SagaStep {
 
 fn undoable(name: &str) -> SagaStep {
     SagaStep { undo: format!("{name}.undo"), ..work(name) }
+}
+
+fn when(condition: &str, step: SagaStep) -> SagaStep {
+    SagaStep { when: condition.into(), ..step }
 }
 
 fn after(steps: &[&str], step: SagaStep) -> SagaStep {

@@ -72,6 +72,11 @@ impl Shop {
         self.ledger.get(step).copied().unwrap_or_default()
     }
 
+    /// Whether a worker has had the step or its undo.
+    pub(super) fn has_seen(&self, step: &str) -> bool {
+        self.inbox.contains_key(step) || self.ledger.contains_key(step)
+    }
+
     pub(super) fn check(&mut self, step: &str, fate: Fate) -> Said {
         match self.inbox.get(step) {
             _ if fate == Fate::DiesBeforeAnswer => Said::Nothing,

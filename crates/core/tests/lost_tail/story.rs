@@ -14,7 +14,7 @@ use ticketrail_core::reply::SagaOutcome;
 
 use super::cluster::{Cluster, LEASE_MS, RECEIPTS, queue};
 use super::judge::Rule;
-use super::shapes::{self, ACCEPT, DEADLINE_MS, INPUT, WINDOW_MS};
+use super::shapes::{self, ACCEPT, DEADLINE_MS, FICKLE, INPUT, INSURE, RATE, WINDOW_MS};
 use super::shop::{Fate, Said, Shop};
 use super::{Inboxes, Outcome};
 use crate::dice::Dice;
@@ -45,6 +45,8 @@ pub(super) struct Story {
     /// Whether a restored cluster has seen faults too.
     pub(super) has_later_faults: bool,
     pub(super) is_marked: bool,
+    /// Whether a lost cluster has refunded an optional step that the restored one has yet to end.
+    pub(super) has_lost_refund: bool,
     /// The halts for which the runbook has sent a person to the ledgers.
     pub(super) lookups: BTreeSet<HaltCause>,
     /// Whether that person had to correct a payment in the end.
@@ -74,6 +76,7 @@ impl Story {
             has_completed: false,
             has_later_faults: false,
             is_marked: false,
+            has_lost_refund: false,
             lookups: BTreeSet::new(),
             is_corrected: false,
             broken: BTreeSet::new(),
@@ -111,6 +114,10 @@ impl Story {
             let pivot = saga.steps.iter().find(|step| Some(&step.name) == pivot);
             saga.phase == SagaPhase::Running && pivot.is_none_or(|pivot| pivot.state != SagaStepState::Done)
         });
+        let will_insure = saga
+            .as_ref()
+            .is_none_or(|saga| saga.steps.iter().any(|step| step.name == INSURE && step.state == SagaStepState::Live));
+        self.has_lost_refund |= will_insure && self.shop.account(INSURE).is_refunded;
         let is_listed = self.cluster.restore(self.dice.pick(&[LEASE_MS, LEASE_MS, LEASE_MS, 2 * DEADLINE_MS]))?;
         if may_be_wrong && !is_listed {
             self.broken.insert(Rule::Listed);
@@ -224,6 +231,9 @@ impl Story {
             let Some(delivery) = self.cluster.receive(queues, answers_checks)? else { continue };
             let saga = delivery.saga.ok_or("expected the message of a saga")?;
             let step = &saga.message.step;
+            let fate = if FICKLE.contains(&step.as_str()) && self.dice.one_in(2) { Fate::Declined } else { fate };
+            // Only an inbox is sure to repeat an output.
+            let output = if step == RATE && !has_inbox && self.dice.one_in(2) { r#"{"risk":1}"# } else { "" };
             // A worker without an inbox cannot tell a check from its step.
             let (verb, said) = match (saga.check && has_inbox, saga.message.undo) {
                 (true, _) => ("check", self.shop.check(step, fate)),
@@ -232,7 +242,7 @@ impl Story {
             };
             let inbox = if has_inbox { "" } else { " without an inbox" };
             self.cluster.tell(&format!("{verb} {step}{inbox}: {fate:?}"));
-            let commit = commit(delivery.token, said, saga.message.idempotency_key());
+            let commit = commit(delivery.token, said, output, saga.message.idempotency_key());
             self.answers.extend(commit.map(|commit| (format!("  {step}: {said:?}"), commit)));
             return Ok(true);
         }
@@ -250,10 +260,10 @@ impl Story {
     }
 }
 
-fn commit(token: Bytes, said: Said, receipt: String) -> Option<Commit> {
+fn commit(token: Bytes, said: Said, output: &'static str, receipt: String) -> Option<Commit> {
     let failure = |code: &str| Failure { code: code.into(), text: String::new() };
     let verdict = match said {
-        Said::Done | Said::Checked => Verdict::Ack(Ack::default()),
+        Said::Done | Said::Checked => Verdict::Ack(Ack { output: output.into() }),
         Said::Retry => Verdict::Retry(Retry { failure: Some(failure("BUSY")), delay_ms: Some(0) }),
         Said::Reject(code) => Verdict::Reject(failure(code)),
         Said::NoEffect => Verdict::NoEffect(failure("DECLINED")),

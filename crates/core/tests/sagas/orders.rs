@@ -10,6 +10,7 @@ mod marked;
 mod messages;
 mod proof;
 mod refused;
+mod restores;
 
 use bytes::Bytes;
 use ticketrail_core::command::{

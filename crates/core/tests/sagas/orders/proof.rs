@@ -44,7 +44,7 @@ fn undone() -> Verdict {
     Verdict::Reject(failure("STEP_UNDONE"))
 }
 
-fn with_inbox(name: &str, max: u32) -> Receive {
+pub(super) fn with_inbox(name: &str, max: u32) -> Receive {
     Receive { queues: vec![queue(name)], max, lease_ms: 30_000, answers_checks: true, ..Receive::default() }
 }
 
@@ -214,6 +214,17 @@ fn an_optional_step_is_undone_only_after_a_rejection() -> Done {
         shows(&world, Running, "", &[("courier", Undoing), ("ship", Live)]);
     }
     Ok(())
+}
+
+#[test]
+fn a_passed_deadline_does_not_hide_that_an_optional_step_was_undone() -> Done {
+    let mut world = running(vec![SagaStep { optional: true, ..reserve() }, ship()], 0)?;
+    world.restore(0)?;
+    let taken = deliveries(&mut world, Receive { lease_ms: HOUR, ..with_inbox(RESERVE, 1) })?;
+    world.outage(16 * 60_000)?;
+    assert_eq!(info(&world)?.halted_by, Some(HaltCause::Deadline));
+    settle_all(&mut world, &taken, &undone())?;
+    is_halted(&world, "ship", HaltCause::Failure)
 }
 
 #[test]
