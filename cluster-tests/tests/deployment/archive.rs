@@ -145,11 +145,15 @@ fn each_guard_of_a_promotion_has_its_own_value() -> anyhow::Result<()> {
 fn a_rehearsal_has_a_volume_of_its_own_and_each_pod_can_have_keys_that_are_renewed() -> anyhow::Result<()> {
     let Some(helm) = program("helm") else { return Ok(()) };
     let keys = "archive.secret=,archive.profileSecret=keys";
-    let deployment = with_values(&helm, "archive", &["--set", keys])?;
+    let deployment =
+        with_values(&helm, "archive", &["--set", keys, "--set", "pod.labels.egress=s3,pod.annotations.role=s3"])?;
     let job = &object(&deployment, "CronJob", "ticketrail-archive-rehearsal")?["spec"];
     let rehearsal = &job["jobTemplate"]["spec"]["template"]["spec"];
     ensure!(command(rehearsal)? == format!("rail archive rehearse {URL} --data-dir=/data --max-age=5m"), "{job}");
     ensure!(job["suspend"] == false && rehearsal["volumes"][0]["ephemeral"].is_object(), "{job}");
+    let metadata = &job["jobTemplate"]["spec"]["template"]["metadata"];
+    ensure!(metadata["labels"]["egress"] == "s3" && metadata["annotations"]["role"] == "s3", "{job}");
+    ensure!(job["jobTemplate"]["spec"]["ttlSecondsAfterFinished"].is_number(), "{job}");
     let standing = with_values(&helm, "standby", &["--set", keys])?;
     let restoring = instead_of_standby(&helm, &format!("{keys},restore.from=archive"))?;
     for pod in [
@@ -181,6 +185,7 @@ fn values_of_the_archive_that_could_not_work_are_refused() -> anyhow::Result<()>
         ("archive", "restore.from=archive,restore.force=true", "only with `from: standby`"),
         ("archive", "restore.from=archive,restore.ignoreRunning=true", "only with `from: standby`"),
         ("archive", "restore.from=latest,restore.acceptLoss=true", "only with `from: archive` or"),
+        ("archive", "restore.from=archive,restore.acceptLoss=true,restore.untilPosition=2:17", "acceptLoss without"),
         ("archive", "archive.profileSecret=keys", "archive.profileSecret without"),
         ("standby", &promote, "Remove `standby`"),
     ] {

@@ -136,7 +136,7 @@ archive:
     schedule: "17 3 * * *"
     # It fails if the restored state is older.
     maxAge: 5m
-    # Empty: as for the servers.
+    # It needs room for two copies of the state. Empty: as for the servers.
     storage:
       size: ""
       className: ""

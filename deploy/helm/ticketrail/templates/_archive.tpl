@@ -47,6 +47,9 @@ withoutStore: [standby]
 {{- if and $restore.until $restore.untilPosition }}
 {{- fail "expected either restore.until or restore.untilPosition" }}
 {{- end }}
+{{- if and $restore.acceptLoss (or $restore.until $restore.untilPosition) }}
+{{- fail "expected restore.acceptLoss without restore.until and restore.untilPosition, which name the end themselves" }}
+{{- end }}
 {{- if and $archive.profileSecret (or $archive.secret $archive.instanceCredentials) }}
 {{- fail "expected archive.profileSecret without archive.secret and archive.instanceCredentials, which would override it" }}
 {{- end }}

@@ -19,7 +19,6 @@ spec:
   concurrencyPolicy: Forbid
   # The archive does not grow during a restore. A standby's release can rehearse.
   suspend: {{ not (empty (.Values.restore).from) }}
-  # A pod that is kept for its log also keeps its volume.
   successfulJobsHistoryLimit: 1
   failedJobsHistoryLimit: 1
   jobTemplate:
@@ -31,10 +30,16 @@ spec:
       backoffLimit: 0
       # Six hours. A job that hangs would block all later ones.
       activeDeadlineSeconds: 21600
+      # A day. A pod that is kept for its log also keeps its volume.
+      ttlSecondsAfterFinished: 86400
       template:
         metadata:
           labels:
-            {{- $labels | nindent 12 }}
+            {{- merge (fromYaml $labels) .Values.pod.labels | toYaml | nindent 12 }}
+          {{- with .Values.pod.annotations }}
+          annotations:
+            {{- toYaml . | nindent 12 }}
+          {{- end }}
         spec:
           restartPolicy: Never
           {{- include "ticketrail.archivePod" . | nindent 10 }}
@@ -53,6 +58,9 @@ spec:
             - name: data
               ephemeral:
                 volumeClaimTemplate:
+                  metadata:
+                    labels:
+                      {{- $labels | nindent 22 }}
                   spec:
                     accessModes: [ReadWriteOnce]
                     {{- with $own.storage.className | default .Values.storage.className }}
