@@ -37,7 +37,7 @@ impl Archive {
             (None, _) => {
                 let mut described = Vec::new();
                 for id in &all {
-                    let until_ms = Self::of(store, id).last_time().await?;
+                    let until_ms = Self::of(store, id).tip(1).await?.map_or(0, |tip| tip.header.until_ms);
                     described.push(format!("{id} (until {})", crate::text::time(until_ms)));
                 }
                 let all = described.join(", ");
@@ -51,11 +51,6 @@ impl Archive {
     /// The cluster's id, in hexadecimal.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
-    }
-
-    /// The time of the first Raft group's newest chunk.
-    pub(crate) async fn last_time(&self) -> Result<u64, Error> {
-        Ok(self.chain(1).tip().await?.map_or(0, |tip| tip.header.until_ms))
     }
 
     pub(crate) fn chain(&self, group: u32) -> Chain {

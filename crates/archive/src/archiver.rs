@@ -30,7 +30,7 @@ use crate::{Archive, Base, Catalog, Error, Monitor, Store, text};
 /// An idle Raft group gets an empty chunk this often, so that its time moves on.
 pub const IDLE: Duration = Duration::from_secs(10);
 /// The kinds of problem that an archiver reports.
-pub const PROBLEMS: [&str; 5] = ["store", "cluster", "promoted", "damaged", "pruning"];
+pub const PROBLEMS: [&str; 4] = ["store", "cluster", "promoted", "damaged"];
 
 /// The pause after a failure.
 const AGAIN: Duration = Duration::from_secs(1);
@@ -94,15 +94,18 @@ pub fn run<'a>(
     Box::pin(async move { run_until(store, &Nodes::new(client.clone()), options, monitor, stop).await })
 }
 
-/// Takes a base of the cluster of `client` now, and reads it back. Returns it with its archive.
+/// Takes a base of the cluster of `client` now, and reads it back. Returns it with its archive, which must exist.
 pub fn take_base<'a>(
     store: &'a Store,
     client: &'a Client,
     monitor: &'a Monitor,
 ) -> LocalBoxFuture<'a, Result<(Archive, Base), Error>> {
     Box::pin(async move {
-        store.probe().await?;
         let source = Nodes::new(client.clone());
+        // A mistyped URL must not begin an archive that nobody continues.
+        let cluster_id = source.read(1, u64::MAX).await?.cluster_id;
+        Archive::find(store, Some(&cluster_id)).await?;
+        store.probe().await?;
         let archiver = Archiver::begin(store, &source, Options::new(IDLE, Duration::MAX), monitor).await?;
         Ok((archiver.archive.clone(), archiver.take_base_now().await?))
     })
@@ -320,7 +323,7 @@ impl<'a, S: Source> Archiver<'a, S> {
         loop {
             every.tick().await;
             let health = self.monitor.health();
-            let worst = health.problems().min_by_key(|kind| (*kind != "promoted", *kind == "pruning"));
+            let worst = health.problems().min_by_key(|kind| *kind != "promoted");
             self.source.report(health.until_ms, worst).await;
         }
     }

@@ -230,8 +230,14 @@ impl Promoter<'_> {
         if !options.ignore_successor {
             let found = match patience.retry(async || archive.successor(except).await).await {
                 Ok(successor) => successor.map(|successor| successor.to_string()),
-                Err(error) if archive.answers().await => Some(format!("the search for one has failed: {error}")),
-                Err(error) => return Err(error),
+                Err(error) if !archive.answers().await => return Err(error),
+                Err(error) if options.does_without(&error) => {
+                    patience
+                        .monitor
+                        .log(&format!("warning: a successor may be running; the search for one has failed: {error}"));
+                    None
+                }
+                Err(error) => Some(format!("the search for one has failed: {error}")),
             };
             found.map_or(Ok(()), |found| Err(rival(archive, &found, "--ignore-successor")))?;
         }

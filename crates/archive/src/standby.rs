@@ -22,6 +22,8 @@ const STUCK_ROUNDS: u64 = 5;
 const BASE_ROUNDS: u64 = 600;
 /// For how long a chunk must be unreadable before it looks for a newer base.
 const UNREADABLE_ROUNDS: u64 = 30;
+/// The longest pause between two attempts to install its first base.
+const LONGEST_PAUSE: Duration = Duration::from_secs(600);
 
 const REPLAYING: &str = "replaying";
 
@@ -45,7 +47,7 @@ pub async fn archive_of(store: &Store, id: Option<&str>, replica: &impl Replica)
     }
 }
 
-/// Follows an archive until the future is dropped, which is safe at any point. Waits while the archive has no base.
+/// Follows an archive until the future is dropped, which is safe at any point. Waits while the archive has no whole base.
 ///
 /// Fails if it cannot begin, or if its disk fails. It outlasts all other failures with its state, and reports them to `monitor`.
 pub async fn run(
@@ -144,6 +146,7 @@ async fn begin(
     patience: &Patience,
 ) -> Result<Archive, Error> {
     let (monitor, mut every, mut has_waited) = (&patience.monitor, ticks(ROUND), false);
+    let mut pause = ROUND;
     loop {
         every.tick().await;
         let begun = async {
@@ -158,6 +161,12 @@ async fn begin(
                 if !has_waited {
                     monitor.log(&format!("waits for the first base: {error}"));
                 }
+            }
+            // An archiver will replace the base. Each attempt downloads it, so they become rarer.
+            Err(error @ Error::Damaged(_)) => {
+                monitor.problem(REPLAYING, kind(&error), &error);
+                pause = LONGEST_PAUSE.min(2 * pause);
+                every.reset_after(pause);
             }
             // A wrong key or bucket is a mistake that the operator wants to see at once.
             Err(error) if !has_waited && !store.is_outage(&error) => return Err(error),

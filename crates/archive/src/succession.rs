@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures::TryStreamExt as _;
 
+use crate::chain::Tip;
 use crate::{Archive, Error, text};
 
 /// After each restore or recovery, a cluster numbers its entries from the next multiple of this.
@@ -47,6 +48,12 @@ fn ancestry<'a>(predecessors: &'a BTreeMap<String, String>, mut id: &'a str) -> 
     (id, line)
 }
 
+/// The newest time of an archive, and how many restores and recoveries have led to its cluster.
+fn time_and_generation(tip: Option<Tip>) -> (u64, u64) {
+    let header = tip.map(|tip| tip.header).unwrap_or_default();
+    (header.until_ms, header.last.map_or(0, |last| last.index / RECOVERY_STEP))
+}
+
 impl Archive {
     /// Records that the cluster `id` has taken the place of this one.
     pub async fn record_successor(&self, id: &str) -> Result<(), Error> {
@@ -55,12 +62,6 @@ impl Archive {
 
     pub(crate) async fn recorded_successors(&self) -> Result<Vec<String>, Error> {
         self.store.below(FOLDER).list(None).try_collect().await
-    }
-
-    /// Its newest time, and how many restores and recoveries have led to its cluster.
-    async fn time_and_generation(&self) -> Result<(u64, u64), Error> {
-        let header = self.chain(1).tip().await?.map(|tip| tip.header).unwrap_or_default();
-        Ok((header.until_ms, header.last.map_or(0, |last| last.index / RECOVERY_STEP)))
     }
 
     /// The successor with the newest archive. One that this cluster has outlived, such as a copy, does not count, nor does
@@ -74,11 +75,12 @@ impl Archive {
             let later = Self::of(&self.root, id).recorded_successors().await?;
             predecessors.extend(later.into_iter().map(|later| (later, id.clone())));
         }
-        let (own_ms, own_generation) = self.time_and_generation().await?;
+        // Only here may an older chunk stand in for an unreadable one. In another archive, that could hide a successor.
+        let (own_ms, own_generation) = time_and_generation(self.tip(1).await?);
         let (own_first, own_line) = ancestry(&predecessors, self.cluster_id());
         let mut found = Vec::new();
         for id in all.iter().filter(|id| !own_line.contains(id.as_str())) {
-            let until_ms = Self::of(&self.root, id).last_time().await?;
+            let (until_ms, _) = time_and_generation(Self::of(&self.root, id).chain(1).tip().await?);
             let (first, line) = ancestry(&predecessors, id);
             if except.is_some_and(|except| line.contains(except)) {
                 continue;
@@ -95,7 +97,7 @@ impl Archive {
     /// Whether it was made from a state, and has not run beside the cluster whose archive ends at `end_ms`. A second restore of one
     /// backup has the generation of the first.
     async fn may_follow(&self, end_ms: u64, generation: u64) -> Result<bool, Error> {
-        if self.time_and_generation().await?.1 < generation.max(1) {
+        if time_and_generation(self.chain(1).tip().await?).1 < generation.max(1) {
             return Ok(false);
         }
         let bases = self.read_bases().await?.complete;

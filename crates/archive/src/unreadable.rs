@@ -1,7 +1,7 @@
 //! Tells an object that the store has lost from a store that fails. SeaweedFS answers 500 for a damaged object, and Amazon 403 for one
 //! in cold storage.
 //!
-//! A replay never uses this: it must not take an error for the end of the archive.
+//! A replay never reads its entries through this: it must not take an error for the end of the archive.
 
 use std::time::Duration;
 
@@ -52,7 +52,7 @@ impl Archive {
     /// The newest chunk of a chain, which counts as damaged if it is unreadable. `None`: the chain has none.
     pub(crate) async fn tip(&self, group: u32) -> Result<Option<Tip>, Error> {
         match self.chain(group).last_number(None).await? {
-            Some(number) => self.tip_at(group, number).await.map(Some),
+            Some(number) => Box::pin(self.tip_at(group, number)).await.map(Some),
             None => Ok(None),
         }
     }

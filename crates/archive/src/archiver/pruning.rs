@@ -50,8 +50,7 @@ impl<S: Source> Archiver<'_, S> {
                 sleep(PRUNE).await;
                 continue;
             };
-            // A kind of its own: a bucket that forbids deletions still holds a good archive.
-            self.monitor.problem(TASK, "pruning", &error);
+            self.monitor.problem(TASK, "store", &error);
             sleep(backoff).await;
             backoff = PRUNE.min(2 * backoff);
         }

@@ -196,8 +196,10 @@ impl<'a, R: Replica> Replay<'a, R> {
                 continue;
             }
             let next = index_after(self.replica.applied(group)?);
-            let tip = self.patience.retry(async || self.archive.chain(group).tip().await).await?;
-            let Some(tip) = tip.filter(|tip| index_after(tip.header.last) >= next) else { continue };
+            let tip = self.patience.retry(async || self.archive.tip(group).await).await?;
+            let Some(tip) = tip.filter(|tip| tip.damage.is_some() || index_after(tip.header.last) >= next) else {
+                continue;
+            };
             self.progress.listed.insert(group, tip.number);
             let is_reached = |base: &&Base| base.groups.iter().all(|of| of.number != group || of.last.index < next);
             if let Some(base) = bases.iter().rfind(is_reached) {

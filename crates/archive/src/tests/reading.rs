@@ -237,5 +237,31 @@ async fn one_unreadable_object_costs_no_work_that_can_be_read() {
     }
     world.add_cluster(OTHER, 5, 1).await;
     world.objects.faults().unreadable = Some(OTHER.into());
-    says(&world.promote_with(&mut behind, &options(true)).await.unwrap_err(), &[OTHER, "--ignore-successor"]);
+    says(&world.promote_with(&mut behind, &options(false)).await.unwrap_err(), &[OTHER, "--ignore-successor"]);
+    assert_eq!(cause(world.promote_with(&mut behind, &options(true)).await), Cause::Archive);
+    assert_eq!(behind.states(), world.cluster.states());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_last_chunk_hides_neither_the_clusters_nor_a_successor() {
+    let world = World::new();
+    world.archived(world.work(3)).await;
+    world.add_cluster(OTHER, RECOVERY_STEP + 5, world.cluster.now_ms()).await;
+    let last = World::chunk(world.tip().await).to_string();
+    world.objects.faults().unreadable = Some(last);
+    says(&Archive::find(&world.store, None).await.unwrap_err(), &[OTHER, "--cluster-id"]);
+    says(&world.promote_with(&mut Model::default(), &options(true)).await.unwrap_err(), &[OTHER, "recovered"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_standby_alerts_and_waits_while_the_only_base_is_damaged() {
+    let (world, watched, mut replica) = (World::new(), Watched::new(), Model::default());
+    world.damage(&world.next_day().await).await;
+    let story = async {
+        pass_async(5 * SECOND).await;
+        assert_eq!(watched.problems(), ["damaged"]);
+        world.archived(world.work(20)).await;
+    };
+    world.standby(&mut replica, &watched, story).await;
+    assert_eq!((watched.problems(), replica.states()), (vec![], world.cluster.states()));
 }

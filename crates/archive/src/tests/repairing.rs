@@ -110,13 +110,14 @@ async fn pruning_keeps_the_last_good_base_however_old() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn refused_deletes_have_their_own_alert_and_harm_nothing() {
+async fn refused_deletes_are_a_problem_of_the_store_and_harm_nothing() {
     let world = World::new();
     a_week(&world).await;
     world.objects.faults().refuses_deletes = true;
     let story = async {
         world.work(10).await;
-        assert_eq!(world.archiver.problems(), ["pruning"]);
+        assert_eq!(world.archiver.problems(), ["store"]);
+        world.archiver.has_said("warning: pruning: ");
         assert_eq!(world.catalog().await.bases().len(), 7);
         world.objects.faults().refuses_deletes = false;
         world.work(10).await;

@@ -241,6 +241,19 @@ fn a_rehearsal_reports_its_outcome_and_leaves_nothing_behind() {
     assert_eq!(rehearse("1h", 0).json()["messages"], 1);
     assert!(rehearse("1ms", 1).stdout.contains("at most 1ms old"));
     assert_eq!(objects(), before);
+
+    let base = server.rail(&["archive", "base", text(&folder), "-o", "json"]).ends(0).json();
+    let [cluster, name] = ["cluster_id", "name"].map(|key| base[key].as_str().expect("a name"));
+    fs::write(folder.join(format!("{cluster}/base/{name}/BASE.json")), "damaged").expect("a base");
+    assert!(rehearse("1h", 1).stdout.contains("BASE.json"));
+}
+
+#[test]
+fn a_base_for_a_mistyped_url_begins_no_archive() {
+    let server = Server::start(&[]);
+    let folder = path(&server, "mistyped");
+    server.rail(&["archive", "base", text(&folder)]).ends(4).says("expected an archive in");
+    assert!(!folder.exists());
 }
 
 /// Its cluster had entry format 10, and got a second Raft group after the base.

@@ -21,7 +21,7 @@ const ARCHIVER: [Metric; 6] = [
     (
         "ticketrail_archive_problem",
         "gauge",
-        "1 while the archiver has a problem of this `kind`: `store`, `cluster`, `promoted`, `damaged` or `pruning`.",
+        "1 while the archiver has a problem of this `kind`: `store`, `cluster`, `promoted` or `damaged`.",
     ),
     (
         "ticketrail_archive_uploaded_bytes_total",

@@ -126,11 +126,12 @@ async fn rehearse(args: &RehearseArgs, dir: &Path, begun: SystemTime) -> Result<
     let (store, patience) = (args.place.open()?, args.waiting.patience());
     let archive = patience.retry(async || Archive::find(&store, args.cluster_id.as_deref()).await).await?;
     let catalog = patience.retry(async || archive.catalog().await).await?;
+    let mut problems = catalog.problems();
     let mut standby = open(dir, Purpose::Restore)?;
     let mut replay =
         Replay::begin(&archive, &mut standby, catalog, Until::End, None, &patience).await.map_err(advised)?;
     let progress = replay.restore(Until::End, false).await.map_err(advised)?;
-    let mut problems: Vec<String> = replay.damaged_bases().iter().map(|damage| format!("{damage}; {REPAIR}")).collect();
+    problems.extend(replay.damaged_bases().iter().map(|damage| format!("{damage}; {REPAIR}")));
     let finished = standby.finish(&progress, &paused(&progress, None))?;
     Standby::reopen(dir)?;
     let age = finished.age.unwrap_or_default();
