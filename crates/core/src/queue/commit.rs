@@ -159,7 +159,8 @@ pub(crate) fn run(txn: &mut Txn<'_>, commit: &Commit) -> Result<Answered, Error>
     // Sagas start before the messages are acked. If an ack is refused, so is the whole commit.
     let replaces_acked = txn.rules == Rules::Current && replaces_acked(commit);
     let marked = repeated_starts::mark(txn, commit)?;
-    for (number, part) in (0u32..).zip(marked.as_ref().unwrap_or(&commit.saga)) {
+    let commit = marked.as_ref().unwrap_or(commit);
+    for (number, part) in (0u32..).zip(&commit.saga) {
         let outcome = carry_out(txn, commit, Part::Saga(number), SagaOutcome::Rejected, |txn| {
             change::check_new(txn, part)?;
             let outcome = change::run(txn, part, replaces_acked)?;

@@ -1,5 +1,7 @@
 //! A queue's counters, and where its lanes and groups begin.
 
+use std::borrow::Cow;
+
 use crate::ids::QueueId;
 use crate::keys::{Builder, Key, Tag};
 use crate::queue::credit::CreditRecord;
@@ -143,6 +145,12 @@ pub(crate) struct QueueRecord {
     /// The keys whose [later steps](crate::queue::key::later_steps) go out of line.
     #[prost(string, repeated, tag = "63")]
     pub later_step_keys: Vec<String>,
+    /// The [checks](crate::saga::proof) that sagas have open in it.
+    #[prost(uint64, tag = "64")]
+    pub checks: u64,
+    /// Their bytes.
+    #[prost(uint64, tag = "65")]
+    pub check_bytes: u64,
 }
 
 pub(crate) fn queue_key(queue: QueueId) -> Key {
@@ -153,6 +161,22 @@ impl QueueRecord {
     /// The record of a new queue.
     pub(crate) fn new() -> Self {
         Self { purged_below: 1, positions_from: 1, delayed_heads_from: 1, ..Self::default() }
+    }
+
+    /// The counters by which a saga's start is admitted. All checks of a restore come at once, and the lost starts must be resent
+    /// before a worker answers any.
+    pub(crate) fn without_checks(&self) -> Cow<'_, Self> {
+        if self.checks == 0 {
+            return Cow::Borrowed(self);
+        }
+        let mut record = Self { bytes: self.bytes.saturating_sub(self.check_bytes), ..self.clone() };
+        let mut left = self.checks;
+        for count in [&mut record.ready, &mut record.delayed, &mut record.leased] {
+            let taken = left.min(*count);
+            *count = count.saturating_sub(taken);
+            left = left.saturating_sub(taken);
+        }
+        Cow::Owned(record)
     }
 
     /// Messages on the queue now.

@@ -9,8 +9,8 @@ use crate::query::SagaEventKind;
 use crate::refs::TopicRef;
 use crate::rejection::Rejection;
 use crate::saga::instance::Instance;
-use crate::saga::message;
 use crate::saga::timeline::Why;
+use crate::saga::{message, repeated_starts};
 use crate::state::Txn;
 use crate::topic::publish;
 use crate::topic::publish::Publish;
@@ -77,7 +77,10 @@ fn publish(
         tags.into_iter().filter(|(_, value)| !value.is_empty()).map(|(name, value)| (name.to_owned(), value)).collect();
     let bytes = event.size();
     let topic_ref = TopicRef { namespace: key.namespace, name: topic.to_owned() };
-    let part = Publish { topic: Some(topic_ref), aggregate_id: key.id, message: Some(event), ..Publish::default() };
+    let mut part = Publish { topic: Some(topic_ref), aggregate_id: key.id, message: Some(event), ..Publish::default() };
+    if repeated_starts::may_repeat_saga(txn, &saga.record) {
+        repeated_starts::mark_published(txn, &mut part)?;
+    }
     // No bound refuses it: the saga would not publish it again.
     match publish::run(txn, &part, true) {
         Ok(published) => {

@@ -33,7 +33,7 @@ const RESTORED: &str = "RESTORED";
 pub const RESENT_HEADER: &str = "ticketrail-resent";
 
 /// Beside that, when the start was first made, in milliseconds since the Unix epoch.
-const FIRST_SENT_HEADER: &str = "ticketrail-first-sent";
+pub(super) const FIRST_SENT_HEADER: &str = "ticketrail-first-sent";
 
 impl StartSaga {
     /// Makes the start count as resent if it was due before the last restore.

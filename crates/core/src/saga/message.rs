@@ -134,7 +134,7 @@ pub(crate) fn put(
 }
 
 /// The bytes that a worker gets: the input or the item, the headers, and the outputs that travel with them.
-fn size(txn: &Txn<'_>, saga: &Instance, at: At, undo: bool) -> Result<u64, Fault> {
+pub(super) fn size(txn: &Txn<'_>, saga: &Instance, at: At, undo: bool) -> Result<u64, Fault> {
     let body = at.item.map_or(Ok(saga.record.input_bytes), |item| items::size(txn, saga.number, item))?;
     let mut size = body.saturating_add(saga.record.headers_bytes.unwrap_or_default());
     for (from, bytes) in outputs(txn, saga, at, undo)? {

@@ -6,6 +6,7 @@
 
 use crate::fault::Fault;
 use crate::feature::Feature;
+use crate::ids::QueueId;
 use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::query::{HaltCause, SagaEventKind, SagaPhase};
@@ -159,15 +160,30 @@ impl Instance {
         let until_lease_ms = txn.header.lease_ms.saturating_add(self.review_after_ms());
         let check = OpenStep { message, until_lease_ms, ..OpenStep::new(txn, at, false) };
         clock::set_limit(txn, self.number, &check);
+        self.count_check(txn, &check, u64::saturating_add)?;
         Ok(check)
+    }
+
+    /// Adds a check to the counters of its queue, or subtracts it. The queue may have been deleted.
+    fn count_check(&self, txn: &mut Txn<'_>, check: &OpenStep, change: fn(u64, u64) -> u64) -> Result<(), Fault> {
+        let Some(queue) = check.message.map(|place| QueueId(place.queue)) else { return Ok(()) };
+        if txn.queue(queue)?.is_some() {
+            let bytes = message::size(txn, self, check.at(), false)?;
+            let record = &mut txn.queue_mut(queue)?.record;
+            record.checks = change(record.checks, 1);
+            record.check_bytes = change(record.check_bytes, bytes);
+        }
+        Ok(())
     }
 
     /// The message of a check has ended, with an ack or a failure.
     pub(crate) fn end_check(&mut self, txn: &mut Txn<'_>, at: At, answer: Result<(), Why<'_>>) -> Result<(), Fault> {
-        let Some(proof) = &mut self.record.proof else { return Ok(()) };
-        for check in proof.checks.extract_if(.., |check| check.at() == at) {
-            clock::drop_timers(txn, self.number, &check);
+        if let Some(check) = self.record.check(at) {
+            clock::drop_timers(txn, self.number, check);
+            self.count_check(txn, check, u64::saturating_sub)?;
         }
+        let Some(proof) = &mut self.record.proof else { return Ok(()) };
+        proof.checks.retain(|check| check.at() != at);
         match answer {
             Ok(()) => {}
             Err(why) if why.code == STEP_UNDONE => {
@@ -185,7 +201,9 @@ impl Instance {
 
     /// Ends the open checks, whose answers no longer matter.
     pub(crate) fn withdraw_checks(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
-        for check in self.record.proof.iter_mut().flat_map(|proof| std::mem::take(&mut proof.checks)) {
+        let Some(proof) = &mut self.record.proof else { return Ok(()) };
+        for check in std::mem::take(&mut proof.checks) {
+            self.count_check(txn, &check, u64::saturating_sub)?;
             clock::drop_timers(txn, self.number, &check);
             check.message.map_or(Ok(()), |place| message::abandon(txn, &place))?;
         }

@@ -241,16 +241,21 @@ fn check_bounds(
         let Some(id) = txn.queue_id(&name)? else { continue };
         let delivering = txn.delivering(id)?;
         let queue = txn.existing_queue(id)?;
-        bounds::admit(now, delivering, &queue.config, &queue.record, incoming).map_err(Rejection::Full)?;
+        bounds::admit(now, delivering, &queue.config, &queue.record.without_checks(), incoming)
+            .map_err(Rejection::Full)?;
         if !queue.is_keyed() {
             continue;
         }
+        // Checks are not counted by key, so any of them may have this one.
+        let checks = queue.record.checks;
         let own = own_keys.iter().filter(|(of, _)| *of == number).map(|(_, value)| Some(value));
         for value in own.chain(step.key.is_empty().then_some(None)) {
             let name = key::source::in_queue(txn, id, |_, source| {
                 Ok(value.map_or_else(|| source.key(&part.headers_alone(), ""), |value| key::source::key_of(value)))
             })?;
-            key::exceeded_depth(txn, id, &name)?.map_or(Ok(()), |full| Err(Rejection::Full(full)))?;
+            let full = key::exceeded_depth(txn, id, &name)?;
+            full.filter(|full| full.held.saturating_sub(checks) >= full.limit)
+                .map_or(Ok(()), |full| Err(Rejection::Full(full)))?;
         }
     }
     Ok(())

@@ -1,12 +1,12 @@
 //! Histories that a naive design gets wrong.
 
 use ticketrail_core::command::{
-    AdvanceTopics, Command, Commit, CreateTopic, EventPosition, OnExhausted, OnGroupFailure, Publish, QueueSettings,
-    Retention, SagaDefinition, SagaEvents, SagaStep, Subscribe, TopicRef,
+    Ack, AdvanceTopics, Command, Commit, CreateTopic, EventPosition, OnExhausted, OnGroupFailure, Publish,
+    QueueSettings, Receive, Retention, SagaDefinition, SagaEvents, SagaStep, Settle, Subscribe, TopicRef, Verdict,
 };
 use ticketrail_core::query::{MessageState, SagaPhase, SagaStepState};
 
-use super::shop::{EVENTS, Shop, event, order, step, taken};
+use super::shop::{EVENTS, Shop, event, order, queue, step, taken};
 
 #[test]
 fn a_start_that_meets_a_full_queue_holds_up_only_its_own_saga() {
@@ -174,6 +174,51 @@ fn a_resent_start_that_a_cancel_has_overtaken_is_stuck() {
         (SagaPhase::Running, cancelled, SagaStepState::Stuck)
     );
     assert!(shop.works("pay").is_empty());
+}
+
+/// The earlier cluster may have had the ack, and completed the sagas that followed from it.
+#[test]
+fn events_that_follow_from_a_repeated_ack_start_marked_sagas() {
+    const START: &str = "saga.step_done";
+    let fed_by = |name: &str| Some(SagaEvents { queue: name.into(), start: START.into(), cancel: String::new() });
+    let mut shop = Shop::empty();
+    shop.creates(EVENTS, QueueSettings::default());
+    let topic = Some(TopicRef { namespace: "shop".into(), name: "placed".into() });
+    shop.does(Command::CreateTopic(CreateTopic { topic: topic.clone(), ..CreateTopic::default() }));
+    shop.does(Command::Subscribe(Subscribe { topic: topic.clone(), queue: EVENTS.into(), ..Subscribe::default() }));
+    shop.puts(SagaDefinition { events: fed_by(EVENTS), ..order() }).expect("a definition");
+    let steps = vec![SagaStep { queue: "split".into(), publish: "placed".into(), ..step("split") }];
+    shop.puts(SagaDefinition { name: "cart".into(), events: fed_by("carts"), steps, ..order() }).expect("a definition");
+
+    for (cart, is_restored) in [("old", true), ("new", false)] {
+        shop.sends_to("carts", vec![event(cart, START, "mug")]);
+        shop.takes_from(&["carts"]);
+        if is_restored {
+            restore(&mut shop);
+        }
+        shop.waits(1);
+        let token =
+            shop.receives(Receive { queues: vec![queue("split")], max: 1, ..Receive::default() }).remove(0).token;
+        let (sent, published) = (format!("{cart}-sent"), format!("{cart}-published"));
+        let message = event("", START, "mug").message;
+        shop.does(Command::Commit(Commit {
+            settle: vec![Settle { token, verdict: Some(Verdict::Ack(Ack::default())), report: None }],
+            queues: vec![queue(EVENTS)],
+            enqueue: vec![event(&sent, START, "mug")],
+            publish: vec![Publish {
+                topic: topic.clone(),
+                aggregate_id: published.clone(),
+                message,
+                ..Publish::default()
+            }],
+            atomic: true,
+            ..Commit::default()
+        }));
+        assert_eq!(shop.takes(), taken(3, 0, 0));
+        for id in [cart, sent.as_str(), published.as_str()] {
+            assert_eq!(shop.saga(id).expect("a saga").marked, is_restored, "{id}");
+        }
+    }
 }
 
 fn restore(shop: &mut Shop) {

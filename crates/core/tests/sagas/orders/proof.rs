@@ -380,11 +380,15 @@ fn no_effect_is_no_proof_for_a_step_that_the_lost_cluster_may_have_skipped() -> 
 }
 
 #[test]
-fn an_unproven_saga_hears_of_a_failed_signal() -> Done {
-    let mut world = restored(vec![signal("accept"), ship()])?;
-    work_off(&mut world, PAY)?;
-    assert_eq!(complete(&mut world, "accept", StepResult::Failed(failure("NO")))?, completed(false));
-    is_halted(&world, "accept", HaltCause::Failure)
+fn an_unproven_or_overdue_saga_hears_of_a_failed_signal() -> Done {
+    for later_ms in [0, HOUR] {
+        let mut world = paid(vec![signal("accept"), ship()])?;
+        world.restore(later_ms)?;
+        work_off(&mut world, PAY)?;
+        assert_eq!(complete(&mut world, "accept", StepResult::Failed(failure("NO")))?, completed(false));
+        is_halted(&world, "accept", HaltCause::Failure)?;
+    }
+    Ok(())
 }
 
 #[test]

@@ -65,20 +65,45 @@ fn a_message_that_is_restored_or_resent_starts_marked_sagas() -> Done {
 }
 
 #[test]
-fn a_check_takes_the_room_of_its_step_until_it_is_answered() -> Done {
-    let mut world = World { is_modelled: false, ..World::in_format(UseFormat::newest())? };
-    let settings = Some(QueueSettings { max_depth: Some(1), ..QueueSettings::default() });
-    must(&mut world, Command::CreateQueue(CreateQueue { queue: Some(queue("payment.hold")), settings }))?;
-    define(&mut world, definition(vec![pay(), ship()]))?;
-    start(&mut world, ORDER)?;
-    let another = || commit(starting("o-2"), vec![], true);
-    assert!(world.play(another())?.is_err());
-    work_off(&mut world, "payment.hold")?;
+fn sagas_that_start_their_successors_are_not_marked_for_ever() -> Done {
+    let mut world = World { is_modelled: false, ..started(vec![ship(), step("tell", "tell", "")], ORDER)? };
+    work_off(&mut world, "ship")?;
     world.restore(0)?;
-    assert!(world.play(another())?.is_err());
-    let checks = deliveries(&mut world, with_inbox("payment.hold", 1))?;
-    settle_all(&mut world, &checks, &acked(""))?;
-    must(&mut world, another())
+    world.outage(8 * 24 * HOUR)?;
+    assert!(starts_marked(&mut world, "tell", "child")?);
+    assert!(!starts_marked(&mut world, "ship", "grandchild")?);
+    Ok(())
+}
+
+#[test]
+fn checks_take_no_room_from_starts() -> Done {
+    let another = |id: &str| {
+        let verb = Some(SagaVerb::Start(StartSaga { input: ORDER.into(), ..StartSaga::default() }));
+        commit(vec![SagaChange { saga: Some(key(id)), verb }], vec![], true)
+    };
+    for settings in [
+        QueueSettings { max_depth: Some(1), ..QueueSettings::default() },
+        QueueSettings { max_bytes: Some(100), ..QueueSettings::default() },
+        QueueSettings { key_by: Some("header:seller".into()), key_max_depth: Some(1), ..QueueSettings::default() },
+    ] {
+        let mut world = World { is_modelled: false, ..World::in_format(UseFormat::newest())? };
+        let settings = Some(settings);
+        must(&mut world, Command::CreateQueue(CreateQueue { queue: Some(queue("payment.hold")), settings }))?;
+        define(&mut world, definition(vec![pay(), ship()]))?;
+        must(&mut world, another("o-1"))?;
+        work_off(&mut world, "payment.hold")?;
+        // The second restore replaces the check of the first.
+        world.restore(0)?;
+        world.restore(0)?;
+        must(&mut world, another("o-2"))?;
+        assert!(world.play(another("o-3"))?.is_err());
+        let taken = deliveries(&mut world, with_inbox("payment.hold", 9))?;
+        assert_eq!(taken.len(), 2);
+        settle_all(&mut world, &taken, &acked(""))?;
+        must(&mut world, another("o-3"))?;
+        assert!(world.play(another("o-4"))?.is_err());
+    }
+    Ok(())
 }
 
 proptest! {
