@@ -192,10 +192,13 @@ func (w *worker) cannotSettle(j *job, err error) {
 	}
 }
 
+// worthRetrying reports whether to send a verdict again. The cluster's lease clock stands still in an outage, so a verdict
+// without an answer is sent even after its lease seems to be over, until the worker stops.
 func (w *worker) worthRetrying(j *job, err error) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return isTransient(err) && w.alive.Err() == nil && time.Now().Before(j.ends)
+	isOutage := !errors.Is(err, ErrRefused) && Reason(err) != "UPGRADING"
+	return isTransient(err) && w.alive.Err() == nil && (time.Now().Before(j.ends) || isOutage && w.running.Err() == nil)
 }
 
 // finish ends a job, and logs why its verdict did not take effect.

@@ -359,6 +359,16 @@ func TestTheCountedLeaseOfAStepIsExtendedWithin20Seconds(t *testing.T) {
 		[]bool{true, false, false})
 }
 
+func TestAVerdictWithoutAnAnswerOutlastsItsLeaseUntilTheWorkerStops(t *testing.T) {
+	running, stop := context.WithCancel(t.Context())
+	w := &worker{client: &Client{}, running: running, handling: t.Context(), alive: t.Context()}
+	j := w.newJob(delivery("late"), time.Now().Add(-2*time.Hour))
+	again := func(kind error) bool { return w.worthRetrying(j, &Error{Kind: kind}) }
+	same(t, "sent again", []bool{again(ErrUnavailable), again(ErrUnknown), again(ErrRefused)}, []bool{true, true, false})
+	stop()
+	same(t, "sent again after the stop", again(ErrUnavailable), false)
+}
+
 func TestMergedVerdictsAndExtensionsAreSmallAndStandAlone(t *testing.T) {
 	const good = 300
 	deliveries := []*wire.Delivery{delivery("BAD")}

@@ -40,6 +40,8 @@ const CODE: usize = 256;
 const TEXT: usize = 512;
 /// How long a settlement waits for its handler to be dropped. A handler that blocks its thread cannot be.
 const DROPPING: Duration = Duration::from_secs(1);
+/// The pause before a settlement that got no answer is sent in a new call.
+const SETTLE_AGAIN: Duration = Duration::from_millis(100);
 /// How long the user's runtime may take to begin a handler.
 pub(super) const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -302,15 +304,41 @@ impl<'a> Job<'a> {
         if settlement.is_long() {
             return self.settle_alone(settlement).await;
         }
-        let settling = self.shared.settlements.send(settlement.into_wire(), self.lease.ends());
-        self.lease.during(settling).await
+        loop {
+            let settling = self.shared.settlements.send(settlement.clone().into_wire(), self.lease.ends());
+            let result = self.lease.during(settling).await;
+            if !self.tries_again(result.as_ref().err()).await {
+                return result;
+            }
+        }
     }
 
     /// The same in a request of its own, because the server may refuse the whole request for it.
     async fn settle_alone(&mut self, settlement: Settlement) -> Result<Settled, Error> {
         let settlement = settlement.reporting(self.context.report());
-        // Few jobs need this large future.
-        self.lease.during(Box::pin(settle_one(self.delivery.client(), settlement))).await
+        loop {
+            // Few jobs need this large future.
+            let result = self.lease.during(Box::pin(settle_one(self.delivery.client(), settlement.clone()))).await;
+            if !self.tries_again(result.as_ref().err()).await {
+                return result;
+            }
+        }
+    }
+
+    /// Whether to send a settlement again: it got no answer, and the worker is not stopping. Only the cluster can say that it is too
+    /// late, because its lease clock stands still in an outage. It cannot take effect twice: the first time ends the lease.
+    async fn tries_again(&mut self, error: Option<&Error>) -> bool {
+        let Some(error @ (Error::Unavailable { .. } | Error::Unknown { .. })) = error else { return false };
+        if error.reason() == Some(&Reason::Upgrading) {
+            return false;
+        }
+        if Box::pin(tokio::time::timeout(SETTLE_AGAIN, reached(&mut self.phases, Phase::Draining))).await.is_ok() {
+            return false;
+        }
+        let id = &self.delivery.message.id;
+        tracing::warn!(message_id = id, %error, "the worker cannot settle, and keeps trying");
+        self.shared.warnings.say(&format!("{id}: cannot settle, and keeps trying: {error}"));
+        true
     }
 
     async fn release(&mut self) -> Ended {
@@ -430,8 +458,7 @@ impl<'a> Job<'a> {
             // A commit may wait for room on a full queue.
             match self.lease.during(commit.clone().send_with_ack()).await {
                 Ok(_) => return Ended::Acked,
-                // The work is done, so this is sent for as long as the lease lasts, like a plain ack. It can't take effect twice:
-                // after the first time the lease is over.
+                // The work is done, so this is sent for as long as the lease lasts even if the worker stops, like a plain ack.
                 Err(Error::Unavailable { .. } | Error::Unknown { .. }) if !self.lease.remaining().is_zero() => {
                     tracing::debug!(id = self.delivery.message.id, "no answer to the commit with the ack: retrying");
                 }
@@ -441,7 +468,11 @@ impl<'a> Job<'a> {
                 Err(Error::Refused(refusal)) if refusal.reason != Reason::LeaseLost => {
                     return self.retry(refusal.reason.as_str(), refusal.text, None).await;
                 }
-                Err(error) => return self.not_acked(error).await,
+                Err(error) => {
+                    if !self.tries_again(Some(&error)).await {
+                        return self.not_acked(error).await;
+                    }
+                }
             }
         }
     }

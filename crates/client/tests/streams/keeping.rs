@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use ticketrail_client::transport::Endpoint;
-use ticketrail_client::{Client, Error, Task, TaskContext, TaskError, Worked, Worker, WorkerState};
+use ticketrail_client::{Client, Error, RetryPolicy, Task, TaskContext, TaskError, Worked, Worker, WorkerState};
 use ticketrail_poll::{pass, until};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
@@ -322,6 +322,36 @@ async fn a_lease_is_extended_until_its_ack_is_answered() {
     let working = Working::start(server.client().queue("orders").worker(), done);
     until("an ack", || acked(&server) == 1).await;
     assert_eq!((working.end().await.lost, receive_counts(&server)), (0, vec![1]));
+}
+
+#[tokio::test]
+async fn an_ack_outlasts_an_outage_that_is_longer_than_its_lease_unless_the_worker_stops() {
+    for comes_back in [true, false] {
+        let server = Server::start(SHORT_LEASE).await;
+        server.fill(["x".to_owned()]);
+        let theirs = server.clone();
+        let begin_outage = move |task| {
+            let mut inner = theirs.lock();
+            (inner.swallow_settles, inner.swallow_extends) = (usize::MAX, usize::MAX);
+            // The cluster's lease clock stands still.
+            if let State::Leased(ends) = &mut inner.messages.get_mut(&1).expect("the message").state {
+                *ends += Duration::from_secs(3_600);
+            }
+            done(task)
+        };
+        let keeps_trying = Arc::new(AtomicBool::new(false));
+        let heard = Arc::clone(&keeps_trying);
+        let warn = move |text: &str| heard.store(text.contains("keeps trying"), Ordering::SeqCst);
+        let policy = RetryPolicy { timeout: Duration::from_secs(2), ..RetryPolicy::default() };
+        let client = Client::builder().address(server.address.to_string()).retry(policy).connect().expect("an address");
+        let working = Working::start(client.queue("orders").worker().on_warning(warn), begin_outage);
+        until("a warning", || keeps_trying.load(Ordering::SeqCst)).await;
+        if comes_back {
+            server.lock().swallow_settles = 0;
+            until("an ack", || acked(&server) == 1).await;
+        }
+        assert_eq!((working.end().await.lost == 0, receive_counts(&server)), (comes_back, vec![1]));
+    }
 }
 
 #[tokio::test]
