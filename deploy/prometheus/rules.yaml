@@ -396,6 +396,15 @@ groups:
           description: If both clusters have workers, they deliver the same messages.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/two-clusters.md
 
+      - alert: TicketrailStillSealed
+        expr: max by (job) (ticketrail_sealed) > 0
+        for: 15m
+        labels: { severity: ticket, owner: platform }
+        annotations:
+          summary: "{{ $labels.job }} has been sealed for 15 minutes"
+          description: It serves no clients. Finish the switchover and stop its nodes, or call it off.
+          runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/two-clusters.md
+
       - alert: TicketrailStandbyLate
         expr: max by (job) (ticketrail_standby_lag_seconds) > 120
         for: 10m

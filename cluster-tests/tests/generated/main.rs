@@ -1,4 +1,4 @@
-//! Generated requests for every method of every service, while the server is killed with -9 again and again. Whatever they say,
+//! Generated requests for every method but `SealCluster`, while the server is killed with -9 again and again. Whatever they say,
 //! the server answers with a reason, starts again, keeps the messages of others, and its log gives its state once more.
 //!
 //! `TICKETRAIL_TEST_GENERATED_SECONDS` says for how long, 8 by default; `TICKETRAIL_TEST_SEED` repeats the requests of a run.

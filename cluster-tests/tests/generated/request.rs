@@ -89,6 +89,8 @@ impl Generator {
                 });
             }
         }
+        // With the cluster's id from an earlier answer, it would rightly shut out all clients.
+        generator.methods.retain(|method| !method.path.ends_with("/SealCluster"));
         generator.methods.first().context("expected methods in the descriptions")?;
         Ok(generator)
     }

@@ -196,7 +196,7 @@ impl Refusal {
 
     /// The cluster is sealed. Released SDKs take a new reason for an unknown outcome, whereas `DRAINING` sends them to their next address.
     pub(crate) fn sealed() -> Self {
-        let text = "expected a cluster that accepts changes, but this one is sealed for a switchover";
+        let text = "expected a cluster in service, but this one is sealed for a switchover";
         Self::new(Code::Unavailable, reason::DRAINING, text).with("sealed", true).retry_after(SEALED_RETRY)
     }
 

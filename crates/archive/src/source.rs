@@ -121,7 +121,24 @@ impl Source for Nodes {
     }
 
     async fn back_up(&self) -> Result<Incoming, Error> {
-        Ok(self.client.admin().back_up(false).await?.into())
+        let Page { is_sealed, groups, .. } = self.read(1, u64::MAX).await?;
+        if !is_sealed {
+            return Ok(self.client.admin().back_up(false).await?.into());
+        }
+        // A sealed cluster gives only stale backups, so their positions must show that they are current.
+        let mut applied = BTreeMap::new();
+        for group in 1..=groups {
+            applied.insert(group, self.read(group, u64::MAX).await?.applied.map_or(0, |id| id.index));
+        }
+        let incoming: Incoming = self.client.admin().back_up(true).await?.into();
+        for (group, index) in applied {
+            if !incoming.groups.iter().any(|(number, last, _)| *number == group && last.index >= index) {
+                return Err(Error::Conflict(format!(
+                    "expected a backup with entry {index} of Raft group {group}, but its node is behind"
+                )));
+            }
+        }
+        Ok(incoming)
     }
 
     async fn report(&self, until_ms: Option<u64>, problem: Option<&str>) {

@@ -42,6 +42,7 @@ impl Problem {
     fn heading(&self) -> &'static str {
         match self {
             Problem::Api(error) if error.reason() == Some(&Reason::NoQuorum) => "There is no leader now",
+            Problem::Api(Error::Unavailable { last, .. }) if last.contains("sealed") => "The cluster is sealed",
             Problem::Api(Error::Unavailable { .. }) => "The cluster is not responding",
             Problem::Api(Error::Unknown { .. }) => "The outcome is unknown",
             Problem::Api(Error::Refused(refusal)) if refusal.code == Code::NotFound => "Not found",

@@ -74,7 +74,7 @@ mod topic;
 
 pub use apply::{apply, next_due, next_timer_of_data};
 pub use cluster::mark_sagas::{MarkedSaga, MarkedSagas, mark_sagas};
-pub use cluster::recovery::{ClockError, check_clock, next_after_loss, start_numbers};
+pub use cluster::recovery::{ClockError, check_clock, next_after_loss, start_numbers, start_numbers_without_loss};
 pub use cluster::restore::{RestoreCommands, RestoreStep, freeze_all, raise_format, replace_secret};
 pub use cluster::seal::{sealed_at, unseal};
 pub use command::{Command, Entry, Request, RequestId};

@@ -12,7 +12,9 @@ use bytes::Bytes;
 use ticketrail_core::admission::is_about_a_session;
 use ticketrail_core::command::{QueueRef, SingletonRef};
 use ticketrail_core::reply::SingletonLease;
-use ticketrail_core::{Answer, Command, GroupId, LeaseToken, MessageId, Query, QueueId, RequestId, Timestamp};
+use ticketrail_core::{
+    Answer, Command, GroupId, LeaseToken, MessageId, Query, QueueId, Rejection, RequestId, Timestamp,
+};
 
 use crate::call::caller::Source;
 use crate::call::refusals::Refused;
@@ -331,12 +333,20 @@ impl Handle {
     }
 
     /// Makes a copy of the state that this node has applied. With [`Freshness::Linearizable`] it has every change acknowledged before
-    /// the call.
+    /// the call, which a sealed cluster cannot promise.
     pub async fn back_up(&self, freshness: Freshness) -> Result<Backup, BackupError> {
         if let Some(guard) = &self.guard {
             guard.back_up().map_err(CallError::from)?;
         }
-        self.groups.back_up(freshness).await
+        let check_seal = || match freshness == Freshness::Linearizable && self.is_all_sealed() {
+            true => Err(CallError::Rejected(Rejection::Sealed(Default::default()))),
+            false => Ok(()),
+        };
+        check_seal()?;
+        let backup = self.groups.back_up(freshness).await?;
+        // This node may have been behind.
+        check_seal()?;
+        Ok(backup)
     }
 
     /// What the node reports about itself, and about the first Raft group.

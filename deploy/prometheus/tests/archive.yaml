@@ -32,6 +32,16 @@ tests:
           - { labels: '{alertname="TicketrailArchiverFails", job="bank", kind="cluster"}', value: 1 }
           - { labels: '{alertname="TicketrailTwoClusters", job="kitchen"}', value: 1 }
 
+  - name: one Raft group of the shop stays sealed; the bank calls off its switchover
+    interval: 1m
+    input_series:
+      - { series: 'ticketrail_sealed{job="shop", group="1"}', values: 0 1x20 }
+      - { series: 'ticketrail_sealed{job="shop", group="2"}', values: 0x21 }
+      - { series: 'ticketrail_sealed{job="bank", group="1"}', values: 0 1x9 0x10 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 15m }
+      - { expr: *firing, eval_time: 16m, exp_samples: [{ labels: '{alertname="TicketrailStillSealed", job="shop"}', value: 1 }] }
+
   - name: the log was gone before it was archived; at the bank, that happened before the first scrape
     interval: 1m
     input_series:

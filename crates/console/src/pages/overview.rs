@@ -54,6 +54,9 @@ struct Seen {
 /// Shows the page.
 pub(crate) async fn show(look: Look, _: Asked) -> Result<Page, Problem> {
     let reading = look.reading().await;
+    if !reading.versions.sealed_raft_groups.is_empty() {
+        return Ok(Page { title: "Overview".to_owned(), tab: Tab::Overview, live: sealed(&look), ..Page::default() });
+    }
     // Without it, there is no leader, and all else would wait in vain.
     reading.queues()?;
     let mut dead: Vec<_> = dead_letter_queues(&look, &reading).map(|(queue, dead)| (queue.to_owned(), dead)).collect();
@@ -90,6 +93,17 @@ pub(crate) async fn show(look: Look, _: Asked) -> Result<Page, Problem> {
     let seen =
         Seen { reading, stuck, failing, definitions, dependencies, schedules, topics, redrives, archive, causes };
     Ok(Page { title: "Overview".to_owned(), tab: Tab::Overview, live: page(&look, &seen), ..Page::default() })
+}
+
+/// The whole page of a sealed cluster, which refuses to read its queues and sagas.
+fn sealed(look: &Look) -> Markup {
+    html! {
+        div.notice.bad role="alert" {
+            strong { "This cluster is sealed for a switchover" }
+            p { "Use the console of its successor. If it has none yet, promote the standby or cancel the hand-over." }
+            (button(&look.url("/cluster", []), "See the cluster"))
+        }
+    }
 }
 
 /// Things of one kind that need a person.
@@ -275,11 +289,6 @@ fn cluster(look: &Look, seen: &Seen) -> Vec<Need> {
     let down: Vec<_> = cluster.members.iter().filter(|member| !member.alive).collect();
     let full: Vec<_> = cluster.members.iter().filter(|member| member.disk_low).collect();
     let mut needs = Vec::new();
-    let sealed = &seen.reading.versions.sealed_raft_groups;
-    if !sealed.is_empty() {
-        let line = |group: &u32| html! { "Raft group " (group) " accepts no changes" };
-        needs.push(Need::new("bad", html! { "This cluster is sealed for a switchover" }, sealed, line, html! {}));
-    }
     if !down.is_empty() {
         let what = html! {
             (are(down.len(), "node"))

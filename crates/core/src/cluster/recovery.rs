@@ -53,6 +53,15 @@ pub fn check_clock(now: Timestamp, state: Timestamp) -> Result<(), ClockError> {
 
 /// Starts message sequences, queue ids and epochs at the numbers of the time `now`. It leaves the state's format as it is.
 pub fn start_numbers(view: &dyn View, now: Timestamp) -> Result<Result<WriteSet, ClockError>, Fault> {
+    renumber(view, now, now.0)
+}
+
+/// As [`start_numbers`], for a state that was handed over. It keeps the time of its last restore, until which sagas may have been lost.
+pub fn start_numbers_without_loss(view: &dyn View, now: Timestamp) -> Result<Result<WriteSet, ClockError>, Fault> {
+    renumber(view, now, Header::read(view)?.restored_ms)
+}
+
+fn renumber(view: &dyn View, now: Timestamp, restored_ms: u64) -> Result<Result<WriteSet, ClockError>, Fault> {
     let key = keys::header();
     // A disk may have nothing yet of an added Raft group.
     let (mut header, is_empty) = (Header::read(view)?, view.get(&key)?.is_none());
@@ -82,7 +91,7 @@ pub fn start_numbers(view: &dyn View, now: Timestamp) -> Result<Result<WriteSet,
         header.last_epoch = start(header.last_epoch, limits::EPOCHS_PER_MS);
     }
     if header.has(Feature::Restores) {
-        header.restored_ms = now.0;
+        header.restored_ms = restored_ms;
     }
     writes.push(put(key, header.encode_to_vec()));
     Ok(Ok(writes))
@@ -133,6 +142,17 @@ mod tests {
             view.commit(&std::iter::once(put(keys::header(), header.encode_to_vec())).collect());
             view.commit(&start_numbers(&view, NOW).unwrap().unwrap());
             assert_eq!(Header::read(&view).unwrap(), Header { last_queue: 500_000, last_epoch, restored_ms, ..header });
+        }
+    }
+
+    #[test]
+    fn a_switchover_keeps_the_time_of_the_last_restore() {
+        for restored_ms in [0, NOW.0 - 1_000] {
+            let mut view = MemView::new();
+            let header = Header { format: 13, restored_ms, ..Header::default() };
+            view.commit(&std::iter::once(put(keys::header(), header.encode_to_vec())).collect());
+            view.commit(&start_numbers_without_loss(&view, NOW).unwrap().unwrap());
+            assert_eq!(Header::read(&view).unwrap(), Header { last_queue: 500_000, last_epoch: 5_000_000, ..header });
         }
     }
 

@@ -153,6 +153,7 @@ impl ApplyHints {
             } else if let Effect::Sealed(sealed) = effect {
                 self.seal.set(*sealed);
                 self.singletons.wake_all();
+                self.watches.wake_all();
             }
         }
         self.watches.wake(&effects);

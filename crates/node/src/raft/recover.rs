@@ -208,7 +208,9 @@ pub(crate) fn take_over(
         )));
     }
     unseal(state)?;
-    start_numbers(now, state)?;
+    // An operator may yet give up this cluster and unseal the earlier one, which must not issue the same message ids.
+    let numbers = state.read(|view| ticketrail_core::start_numbers_without_loss(view, now)).map_err(damaged)?;
+    state.commit(&numbers.map_err(RecoverError::Clock)?, &state.applied())?;
     begin_restored((group, node), (log, state))
 }
 

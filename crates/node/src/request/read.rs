@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ticketrail_core::planted::{Bug, is_planted};
-use ticketrail_core::{Answer, Query};
+use ticketrail_core::{Answer, Query, Rejection};
 use tokio::time::{sleep, timeout_at};
 
 use crate::call::caller::Source;
@@ -96,11 +96,27 @@ impl Shared {
         query: Query,
         freshness: Freshness,
     ) -> Result<(Answer, Origin), CallError> {
-        self.query_for(Source::default(), query, freshness).await
+        self.answer_query(Source::default(), query, freshness).await
     }
 
-    /// Answers a query of a client.
+    /// Answers a query of a client. A sealed group has no current answer about its work, which a successor may be continuing.
     pub(crate) async fn query_for(
+        self: &Arc<Self>,
+        source: Source,
+        query: Query,
+        freshness: Freshness,
+    ) -> Result<(Answer, Origin), CallError> {
+        let passes_seal = freshness == Freshness::StaleOk
+            || matches!(query, Query::Clock | Query::AddedRaftGroups | Query::AuditRecords { .. });
+        let answered = self.answer_query(source, query, freshness).await?;
+        // Only now has this node applied a seal that was set before the call.
+        if !passes_seal && self.state.clock().map_err(|fault| self.fault(&fault))?.seal != 0 {
+            return Err(CallError::Rejected(Rejection::Sealed(Default::default())));
+        }
+        Ok(answered)
+    }
+
+    async fn answer_query(
         self: &Arc<Self>,
         source: Source,
         query: Query,

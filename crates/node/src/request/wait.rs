@@ -73,6 +73,9 @@ impl Shared {
         if self.hints.watches.is_closed() {
             return Err(CallError::Unavailable(Unavailable::Draining));
         }
+        if self.hints.seal.is_sealed() {
+            return Err(CallError::Rejected(Rejection::Sealed(Default::default())));
+        }
         Ok(if timeout(LOOK_EVERY, watch.changed()).await.is_ok() { Freshness::StaleOk } else { unprompted })
     }
 }

@@ -14,8 +14,15 @@ fn archiver(server: &Server) -> (Background, String) {
     (archiver, url)
 }
 
+fn promotes_without_loss(server: &Server, url: &str) -> bool {
+    let place = tempfile::tempdir().expect("a directory");
+    let data = place.path().join("data").display().to_string();
+    let promoted = server.rail(&["archive", "promote", url, "--data-dir", &data, "--yes", "--force"]).ends(0);
+    promoted.stdout.contains("nothing is lost")
+}
+
 #[test]
-fn a_hand_over_is_called_off_with_or_without_its_store_and_needs_an_archiver() {
+fn a_hand_over_is_called_off_only_through_its_archive_and_needs_an_archiver() {
     let server = Server::start(&["--console", "true"]);
     let (mut archiver, url) = archiver(&server);
     let hand_over = |url: &str, flags: &[&str]| server.rail(&[&["archive", "hand-over", url], flags].concat());
@@ -29,9 +36,11 @@ fn a_hand_over_is_called_off_with_or_without_its_store_and_needs_an_archiver() {
     let overview = poll(DEADLINE, || {
         let page =
             server.command("curl").args(["--silent", "--location", &format!("http://{}/", server.http())]).output()?;
-        Ok(String::from_utf8_lossy(&page.stdout).contains("is sealed").then_some(()))
+        Ok(String::from_utf8_lossy(&page.stdout).contains("This cluster is sealed").then_some(()))
     });
     overview.expect("the console shows the seal");
+    server.rail(&["archive", "base", &url]).ends(0);
+    rail(&server, "audit ls -A").ends(0);
     hand_over(&url, &["--cancel"]).ends(0);
     let audit = rail(&server, "audit ls -A").ends(0).stdout;
     assert_eq!(["moving", "unseal cluster"].map(|text| audit.matches(text).count()), [1, 1], "{audit}");
@@ -42,11 +51,15 @@ fn a_hand_over_is_called_off_with_or_without_its_store_and_needs_an_archiver() {
     archiver.signal(Signal::SIGTERM);
     archiver.ends(0);
     let gone = format!("{url}-gone");
-    hand_over(&gone, &["--cancel"]).ends(4).says("--without-store");
+    hand_over(&gone, &["--cancel"]).ends(4).says("the URL of its archiver");
+    hand_over(&gone, &["--cancel", "--ignore-promotion"]).ends(4);
     assert!(is_sealed());
-    hand_over(&gone, &["--cancel", "--without-store"]).ends(0).says("warning");
+    hand_over(&url, &["--cancel"]).ends(0);
+    hand_over(&url, &["--cancel"]).ends(0).says("nothing was cancelled");
     hand_over(&url, &["--wait", "3s"]).ends(5).says("nothing was sealed");
     assert!(!is_sealed());
+    // The archived log still ends at the seal.
+    assert!(!promotes_without_loss(&server, &url));
 }
 
 #[test]
@@ -66,7 +79,27 @@ fn only_the_promotion_that_takes_the_seal_marks_no_sagas() {
         rail(&Server::start_in(place, &[]), "msg send orders accepted").ends(0);
     }
     server.rail(&["archive", "hand-over", &url, "--cancel"]).ends(5).says("was promoted");
-    server.rail(&["archive", "hand-over", &url, "--cancel", "--without-store"]).ends(5);
-    server.rail(&["archive", "hand-over", &url, "--cancel", "--ignore-promotion"]).ends(0);
+    server.rail(&["archive", "hand-over", &url, "--cancel", "--ignore-promotion"]).ends(0).says("PROMOTED");
     rail(&server, "msg send orders accepted").ends(0);
+
+    server.rail(&["archive", "hand-over", &url, "--ignore-promotion"]).ends(0);
+    server.rail(&["archive", "hand-over", &url, "--cancel"]).ends(5);
+    assert!(promotes_without_loss(&server, &url), "a refused cancel leaves the seal as it is");
+}
+
+#[test]
+fn reads_and_backups_move_to_the_successor() {
+    let old = Server::start(&[]);
+    old.rail_with(&["saga", "apply", "-"], "saga: order\ndeadline: 1h\nsteps: [{ name: pay, queue: pay }]").ends(0);
+    let (_archiver, url) = archiver(&old);
+    old.rail(&["archive", "hand-over", &url]).ends(0);
+    let place = tempfile::tempdir().expect("a directory");
+    let data = place.path().join("data").display().to_string();
+    let promoted = old.rail(&["archive", "promote", &url, "--data-dir", &data, "--yes", "-o", "json"]).ends(0).json();
+    let new = Server::start_in(place, &[]);
+    rail(&new, "saga start order o-1 x").ends(0);
+    let (both, to) = (format!("{},{}", old.address, new.address), path(&old, "backup").display().to_string());
+    old.rail(&["saga", "show", "order", "o-1", "--address", &both]).ends(0);
+    let backup = old.rail(&["backup", "create", "--to", &to, "--address", &both]).ends(0);
+    assert!(backup.stdout.contains(promoted["cluster_id"].as_str().expect("an id")), "{}", backup.stdout);
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ticketrail_client::{Client, Reason};
+use ticketrail_client::{Client, QueueConfig, Reason};
 use ticketrail_proto::kubemq::kubemq_client::KubemqClient;
 use ticketrail_proto::kubemq::{Event, QueueMessage};
 use ticketrail_proto::v1;
@@ -71,4 +71,26 @@ async fn each_protocol_refuses_changes_and_a_repeat_gets_its_first_outcome() {
     assert_eq!(take(&mut queues, "orders", 10).await.len(), 1);
     client.schedule("often").put("@every 1s").enqueue("runs", "now").await.expect("a schedule");
     assert_eq!(take(&mut queues, "runs", 1).await.len(), 1, "the leader's tasks run again");
+}
+
+#[tokio::test]
+async fn only_stale_reads_are_answered_and_no_wait_lasts() {
+    let server = Server::start().await;
+    let admin = Client::builder().address(&server.address).connect().expect("a client").admin();
+    let settings = QueueConfig::default().outcome_retention(Duration::from_secs(60));
+    admin.create_queue_with("orders", settings).await.expect("created");
+    let mut queues = server.queues().await;
+    let message_id = send(&mut queues, "orders", &["espresso"]).await.remove(0);
+    let read = v1::GetRequest { message_id, ..Default::default() };
+    let stale = v1::GetRequest { stale_ok: true, ..read.clone() };
+    let wait = v1::GetRequest { wait: Duration::from_secs(20).try_into().ok(), ..stale.clone() };
+    let id = admin.cluster().await.expect("shown").cluster_id;
+
+    let (waited, sealed) = tokio::join!(queues.get(wait), admin.seal(&id));
+    sealed.expect("sealed");
+    assert_eq!(why(&waited.expect_err("ended")).1, "DRAINING");
+    assert_eq!(why(&queues.get(read).await.expect_err("refused")).1, "DRAINING");
+    queues.get(stale).await.expect("answered");
+    server.admin().await.get_status(v1::GetStatusRequest::default()).await.expect("answered");
+    admin.back_up(true).await.expect("begun");
 }

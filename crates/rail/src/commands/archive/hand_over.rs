@@ -14,9 +14,6 @@ use crate::exit::{Exit, Failure};
 use crate::output::{self, Card, Format};
 use crate::parse;
 
-/// How long `--without-store` tries the store all the same.
-const LAST_TRY: Duration = Duration::from_secs(10);
-
 #[derive(Debug, Args)]
 pub(super) struct HandOverArgs {
     #[command(flatten)]
@@ -30,9 +27,6 @@ pub(super) struct HandOverArgs {
     /// Unseal the cluster, unless a standby has taken over
     #[arg(long)]
     cancel: bool,
-    /// With --cancel: unseal even if the archive is gone or does not answer; first make sure that no standby was promoted
-    #[arg(long, requires = "cancel")]
-    without_store: bool,
     /// Continue although a standby was promoted; first make sure that it never runs again
     #[arg(long)]
     ignore_promotion: bool,
@@ -76,6 +70,8 @@ pub(super) async fn run(args: HandOverArgs, format: Format) -> Result<Exit, Fail
         seal(&args, &admin, id, &found).await?;
     } else if found.number != 0 {
         cancel(&args, &admin, &cluster, found.number).await?;
+    } else {
+        output::say(format!("cluster {id} has no seal, so nothing was cancelled"));
     }
     output::card(format, &SealCard { cluster_id: cluster.cluster_id, sealed: !args.cancel })?;
     Ok(Exit::Ok)
@@ -123,37 +119,45 @@ async fn seal(args: &HandOverArgs, admin: &Admin, id: &str, found: &ClusterSeal)
     Ok(())
 }
 
+/// Unseals only once the archive has the cancel. Otherwise a promotion could take the seal for the end of the cluster's work.
 async fn cancel(args: &HandOverArgs, admin: &Admin, cluster: &ClusterInfo, seal: u64) -> Result<(), Failure> {
-    let within = if args.without_store { args.wait.min(LAST_TRY) } else { args.wait };
     let silent = |_| Err(Error::Store("expected an answer from the store, but there was none in time".to_owned()));
-    match tokio::time::timeout(within, withdraw(&args.place, cluster, seal)).await.unwrap_or_else(silent) {
-        Ok(true) => {}
-        Ok(false) if args.ignore_promotion => output::say("warning: a standby was promoted; delete its data directory"),
-        Ok(false) => return Err(promoted(&cluster.cluster_id, "to return, hand the successor over in the same way")),
-        Err(error) if args.without_store => output::say(format!(
-            "warning: {error}. Promote no standby until the archive has caught up: it would take the old seal for the end"
-        )),
-        Err(error) => {
-            let next =
-                "the cluster stays sealed. If the archive is gone and no standby was promoted, add --without-store";
-            return Err(advise(next)(error));
+    let withdrawn = tokio::time::timeout(args.wait, withdraw(args, cluster, seal)).await.unwrap_or_else(silent);
+    let next = "the cluster stays sealed: check that this is the URL of its archiver, and that the store works";
+    if !withdrawn.map_err(advise(next))? {
+        if !args.ignore_promotion {
+            return Err(promoted(&cluster.cluster_id, "to return, hand the successor over in the same way"));
         }
+        output::say(
+            "warning: a standby was promoted. Delete its data directory, its folder in the archive, and PROMOTED and successors/ \
+             in this cluster's folder",
+        );
     }
     let next = "some Raft groups may still be sealed: run this command again";
     admin.unseal(&cluster.cluster_id, seal).await.map_err(advise(next))
 }
 
 /// Makes sure that no standby takes the seal. Returns false if the cluster has a successor.
-async fn withdraw(place: &Place, cluster: &ClusterInfo, seal: u64) -> Result<bool, Error> {
-    let store = place.open()?;
+async fn withdraw(args: &HandOverArgs, cluster: &ClusterInfo, seal: u64) -> Result<bool, Error> {
+    let store = args.place.open()?;
+    let mut archives = vec![Archive::find(&store, Some(&cluster.cluster_id)).await?];
     // A cluster that is recovered from a lost majority keeps its seal under a new id.
     if let Some(recovery) = &cluster.recovery {
         match Archive::find(&store, Some(&recovery.from_cluster_id)).await {
-            Ok(earlier) if !earlier.cancel_seal(seal).await? => return Ok(false),
-            Ok(_) | Err(Error::NotFound(_)) => {}
+            Ok(earlier) => archives.insert(0, earlier),
+            Err(Error::NotFound(_)) => {}
             Err(error) => return Err(error),
         }
     }
-    let archive = Archive::find(&store, Some(&cluster.cluster_id)).await?;
-    Ok(archive.cancel_seal(seal).await? && archive.promotion().await?.is_none())
+    // A cancel that is refused must leave the seal for a promotion to take.
+    for archive in &archives {
+        if !args.ignore_promotion && archive.promotion().await?.is_some() {
+            return Ok(false);
+        }
+    }
+    let mut is_alone = true;
+    for archive in &archives {
+        is_alone &= archive.cancel_seal(seal).await? && archive.promotion().await?.is_none();
+    }
+    Ok(is_alone)
 }
