@@ -235,7 +235,7 @@ groups:
         labels: { severity: page, owner: application }
         annotations:
           summary: "{{ $labels.dependency }} has been unavailable for ten minutes"
-          description: Its circuit breaker is open, and its queues are on hold. Held messages do not use up attempts.
+          description: Its circuit breaker is not closed, and its queues or their failing keys are on hold. Held messages do not use up attempts.
           runbook_url: https://github.com/ticketrail/ticketrail/blob/main/docs/runbooks/dependency-down.md
 
   - name: ticketrail-sagas

@@ -31,7 +31,7 @@ pub(crate) struct BreakerRecord {
     /// Who has changed it last, if that was a person.
     #[prost(message, optional, tag = "6")]
     pub by_hand: Option<ByHand>,
-    /// The signals that `outcomes` leaves out, because their keys were unavailable already.
+    /// The signals of keys, including the repeated ones that `outcomes` leaves out.
     #[prost(message, optional, tag = "7")]
     pub key_outage: Option<KeyOutageRecord>,
 }
@@ -131,7 +131,7 @@ impl BreakerRecord {
             return false;
         }
         let Some(open) = &mut self.open else {
-            if matches!(said, Said::Works | Said::Answers) {
+            if said == Said::Works {
                 self.key_outage = None;
             }
             if said != Said::Nothing {

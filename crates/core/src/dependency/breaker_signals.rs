@@ -5,6 +5,7 @@ use crate::dependency::key_outage::KeyOutageRecord;
 use crate::effect::{BreakerChange, Effect};
 use crate::failure::Failure;
 use crate::fault::Fault;
+use crate::queue::key;
 use crate::queue::lease::LeasedMessage;
 use crate::queue::settle::{Unavailable, Verdict};
 use crate::state::Txn;
@@ -42,6 +43,7 @@ pub(crate) fn lease_ended(txn: &mut Txn<'_>, leased: &LeasedMessage, end: LeaseE
     let config = txn.existing_queue(leased.place.queue)?.config.clone();
     let at = Moment { now_ms: txn.header.cluster_ms, index: txn.at.index };
     let expired = Failure { code: "lease_expired".into(), text: String::new() };
+    let has_key = key::hold::key_of(&txn.header, &leased.lease).is_some();
     for name in config.dependencies() {
         if leased.lease.signalled && txn.dependency(&name)?.is_some_and(|it| it.breaker.open.is_none()) {
             continue;
@@ -67,10 +69,16 @@ pub(crate) fn lease_ended(txn: &mut Txn<'_>, leased: &LeasedMessage, end: LeaseE
         let dependency = txn.dependency_mut(&name)?;
         let (id, settings) = (dependency.id, dependency.settings);
         let was_open = dependency.breaker.open.is_some();
-        if let (LeaseEnd::KeyStillUnavailable(_), Said::Unavailable(why), false) = (end, said, was_open) {
+        if let Said::Unavailable(why) = said
+            && has_key
+            && !was_open
+            && leased.lease.granted_index > dependency.breaker.changed_index
+        {
             let outage = &mut dependency.breaker.key_outage;
             *outage = Some(KeyOutageRecord::after(outage.take(), why, at.now_ms));
-            continue;
+            if matches!(end, LeaseEnd::KeyStillUnavailable(_)) {
+                continue;
+            }
         }
         let was_probe = dependency.breaker.is_probe(leased.lease.granted_index);
         let has_room = dependency.breaker.hear(&settings, leased, said, at);

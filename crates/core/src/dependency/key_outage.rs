@@ -1,10 +1,10 @@
 //! An outage of fewer keys than a breaker needs signals. It cannot be told from the trouble of those keys, so the breaker holds back
-//! no message. But operators must hear of it, so it shows as half-open: the keys send only probes, and an answer ends it.
+//! no message. But operators must hear of it, so it shows as half-open: the keys send only probes, and an ack ends it.
 
 use crate::dependency::settings::DependencySettings;
 use crate::failure::Failure;
 
-/// The signals of unavailable keys since a closed breaker last heard an answer.
+/// The signals of keys since a closed breaker last heard an ack.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct KeyOutageRecord {
     /// When the first came, on cluster time.

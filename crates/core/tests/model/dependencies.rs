@@ -34,8 +34,8 @@ pub(crate) struct Dependency {
     since: u64,
     /// When each outcome since the last change was, and whether it was a signal.
     outcomes: Vec<(u64, bool)>,
-    /// The signals of unavailable keys since the last answer or change, with their times.
-    repeats: Vec<(u64, Failure)>,
+    /// The signals of keys since the last ack or change, with their times.
+    key_signals: Vec<(u64, Failure)>,
     open: Option<Open>,
     opened: u64,
     by_hand: Option<ByHand>,
@@ -113,7 +113,7 @@ impl Dependency {
         self.open = open.map(|open| Open { index: first, ..open });
         self.changed = index;
         self.outcomes.clear();
-        self.repeats.clear();
+        self.key_signals.clear();
         self.by_hand = by_hand;
     }
 
@@ -285,6 +285,8 @@ impl Model {
         let granted = queue.message(sequence).and_then(Message::lease).map_or(0, |lease| lease.granted_index);
         let signalled = queue.message(sequence).and_then(Message::lease).is_some_and(|lease| lease.signalled);
         let id = queue.id.unwrap_or_default();
+        let key = queue.message(sequence).and_then(|message| message.key.as_ref());
+        let has_key = self.holds_keys && key.is_some_and(|name| !name.is_empty());
         let mut heard = Heard::default();
         for number in self.of_queue(index) {
             let dependency = &mut self.dependencies[number];
@@ -303,13 +305,14 @@ impl Model {
             let counts = granted > dependency.changed;
             let settings = dependency.settings;
             match &mut dependency.open {
-                None if signalled => {}
-                None if is_about_its_key => dependency.repeats.extend(signal.map(|cause| (now, cause))),
                 _ if !counts => {}
+                None if signalled => {}
+                None if is_about_its_key => dependency.key_signals.extend(signal.map(|cause| (now, cause))),
                 None => {
                     if !says_nothing {
                         dependency.outcomes.push((now, signal.is_some()));
-                        dependency.repeats.retain(|_| signal.is_some());
+                        dependency.key_signals.retain(|_| !matches!(verdict, Some(Verdict::Ack(_))));
+                        dependency.key_signals.extend(signal.clone().filter(|_| has_key).map(|cause| (now, cause)));
                     }
                     if let Some(cause) = signal.filter(|_| dependency.trips(now)) {
                         dependency.opened += 1;
@@ -483,7 +486,7 @@ impl Model {
             changed: 0,
             since: 0,
             outcomes: Vec::new(),
-            repeats: Vec::new(),
+            key_signals: Vec::new(),
             open: None,
             opened: 0,
             by_hand: None,
@@ -527,15 +530,15 @@ impl Model {
         let mut queues: Vec<&Queue> = self.queues.iter().filter(|queue| queue.names(&dependency.name)).collect();
         queues.sort_by_key(|queue| queue.id);
         let probe_at = dependency.open.as_ref().and_then(|open| open.probe_at);
-        let (repeats, needed) = (&dependency.repeats, dependency.settings.breaker_signals() as usize);
-        let outage = repeats.first().filter(|first| {
-            needed > 0 && repeats.len() >= needed && first.0 + dependency.settings.breaker_pause_ms() <= now
+        let (key_signals, needed) = (&dependency.key_signals, dependency.settings.breaker_signals() as usize);
+        let outage = key_signals.first().filter(|first| {
+            needed > 0 && key_signals.len() >= needed && first.0 + dependency.settings.breaker_pause_ms() <= now
         });
         let outage = outage.map(|first| BreakerInfo {
             state: BreakerState::HalfOpen,
             since: Some(Timestamp(first.0)),
             probe_at: None,
-            cause: repeats.last().map(|last| last.1.clone()),
+            cause: key_signals.last().map(|last| last.1.clone()),
             by_hand: None,
             opened: dependency.opened,
         });

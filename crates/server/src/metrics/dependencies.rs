@@ -43,7 +43,7 @@ pub(super) fn families(dependencies: &[DependencyInfo]) -> [Family; 4] {
     [
         Family::gauges(
             "ticketrail_dependency_open",
-            "1 while the dependency's circuit breaker is not closed, so that its queues deliver only probes, if anything. \
+            "1 while the dependency's circuit breaker is not closed, so that its queues or their failing keys deliver at most probes. \
              Covers only dependencies that a queue uses. Reported by the leader only.",
             dependencies.iter().map(|info| (labels(info), info.breaker.state != BreakerState::Closed)),
         ),
