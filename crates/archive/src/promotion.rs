@@ -106,7 +106,8 @@ impl Archive {
         loop {
             let is_over = every.tick().await - begun >= time;
             for (group, number) in &before {
-                if self.chain(*group).end_of_run(*number).await? > *number {
+                // A listing, because the 404 of a proxy would pass for a chunk that is not there.
+                if self.chain(*group).last_number(Some(*number)).await?.is_some() {
                     let id = self.cluster_id();
                     return Err(Error::Conflict(format!(
                         "expected cluster {id} to have stopped, but its archive is still growing; --ignore-running overrides this"
@@ -144,6 +145,7 @@ pub async fn promote(
             return Err(error);
         }
     }
+    let must_watch = matches!(is_claimed, Ok(false)) && !options.ignore_running;
     let ended = async { promoter.reach_end(&mut replay, is_claimed?, &check).await }.await;
     replay.save()?;
     match ended {
@@ -155,6 +157,10 @@ pub async fn promote(
         }
         Err(error) if options.does_without(&error) && (options.accept_unread || replay.progress().unread() == 0) => {
             check(replay.progress())?;
+            // A store that refuses some objects can still show that the cluster runs.
+            if must_watch && let Err(growing @ Error::Conflict(_)) = archive.watch(options.watch).await {
+                return Err(growing);
+            }
             monitor.log(&format!("warning: promotes without the store: {error}"));
             monitor.log("warning: the archive may hold later work, and the old cluster or a successor may be running");
             let detail = "the last chunk that was read before the store failed; the archive may hold more";

@@ -235,6 +235,10 @@ impl<'a, R: Replica> Replay<'a, R> {
                     let reason = "it is missing or replaced, so the archive has lost its newest chunks";
                     return Err(Error::damaged(&chain.url(number - 1), reason));
                 }
+                // A chain is begun before the first group's chain shows its group.
+                if number == 0 && self.replica.applied(group)?.is_none() {
+                    return Err(chain.missing(number));
+                }
                 // An earlier listing does not show what lies behind a newer hole.
                 return if number < listed { Err(chain.missing(number)) } else { Ok(list && !lists_now) };
             };

@@ -163,7 +163,24 @@ impl Store {
     }
 
     async fn begin_get(&self, name: &str) -> Result<Option<GetResult>, Error> {
-        self.found(name, self.objects().get(&self.path(name)).await)
+        let result = self.objects().get(&self.path(name)).await;
+        let text = result.as_ref().err().map(ToString::to_string).unwrap_or_default();
+        // A proxy such as Traefik answers 404 while the store behind it is down.
+        if text.contains("404 Not Found") && !text.contains("NoSuchKey") && self.is_listed(name).await? {
+            return result.map(Some).map_err(self.failed("read", name));
+        }
+        self.found(name, result)
+    }
+
+    /// Whether a bucket lists this object. Its listings are sorted.
+    async fn is_listed(&self, name: &str) -> Result<bool, Error> {
+        let mut names = self.list(name.get(..name.len().saturating_sub(1)));
+        while let Some(found) = names.try_next().await? {
+            if found.as_str() >= name {
+                return Ok(found == name);
+            }
+        }
+        Ok(false)
     }
 
     pub(crate) async fn get(&self, name: &str) -> Result<Option<Bytes>, Error> {

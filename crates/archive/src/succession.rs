@@ -78,20 +78,33 @@ impl Archive {
         // Only here may an older chunk stand in for an unreadable one. In another archive, that could hide a successor.
         let (own_ms, own_generation) = time_and_generation(self.tip(1).await?);
         let (own_first, own_line) = ancestry(&predecessors, self.cluster_id());
-        let mut found = Vec::new();
+        let (mut found, mut failure) = (Vec::new(), None);
         for id in all.iter().filter(|id| !own_line.contains(id.as_str())) {
-            let (until_ms, _) = time_and_generation(Self::of(&self.root, id).chain(1).tip().await?);
             let (first, line) = ancestry(&predecessors, id);
             if except.is_some_and(|except| line.contains(except)) {
                 continue;
             }
-            let (is_recorded, is_outlived) =
-                (first == own_first, (1..own_ms.saturating_sub(SKEW_MS)).contains(&until_ms));
-            if !is_outlived && (is_recorded || Self::of(&self.root, first).may_follow(own_ms, own_generation).await?) {
-                found.push(Successor { id: id.clone(), until_ms, is_recorded });
-            }
+            let is_recorded = first == own_first;
+            let look = async {
+                let (until_ms, _) = time_and_generation(Self::of(&self.root, id).chain(1).tip().await?);
+                let is_outlived = (1..own_ms.saturating_sub(SKEW_MS)).contains(&until_ms);
+                let follows = !is_outlived
+                    && (is_recorded || Self::of(&self.root, first).may_follow(own_ms, own_generation).await?);
+                Ok::<_, Error>(follows.then_some(until_ms))
+            };
+            let until_ms = match look.await {
+                Ok(until_ms) => until_ms,
+                // An unreadable archive must hide neither a record nor the other archives.
+                Err(error) if self.store.may_concern_one_object(&error) => {
+                    failure = Some(error);
+                    is_recorded.then_some(0)
+                }
+                Err(error) => return Err(error),
+            };
+            found.extend(until_ms.map(|until_ms| Successor { id: id.clone(), until_ms, is_recorded }));
         }
-        Ok(found.into_iter().max_by_key(|successor| successor.until_ms))
+        let newest = found.into_iter().max_by_key(|successor| successor.until_ms);
+        newest.map(Ok).or(failure.map(Err)).transpose()
     }
 
     /// Whether it was made from a state, and has not run beside the cluster whose archive ends at `end_ms`. A second restore of one
