@@ -69,6 +69,11 @@ pub(crate) fn stamp(ms: u64) -> String {
     format!("{}Z", time.split('.').next().unwrap_or_default())
 }
 
+/// Whether the folder has the name of a base from before `stamp`. Pruning leaves a folder with any other name alone.
+pub(crate) fn is_before(name: &str, stamp: &str) -> bool {
+    name.split_once('-').is_some_and(|(time, _)| time.len() == stamp.len() && time.starts_with('2') && time < stamp)
+}
+
 impl Base {
     pub(crate) fn link(&self, group: u32) -> Option<&Link> {
         self.groups.iter().find(|found| found.number == group)?.after.as_ref()

@@ -35,8 +35,8 @@ pub(crate) struct Bases {
     pub(crate) unusable: Vec<String>,
     /// The newest one that the store keeps refusing, with its error. It may be whole.
     pub(crate) unreadable: Option<(String, String)>,
-    /// What is wrong with those that cannot be read.
-    problems: Vec<String>,
+    /// What is wrong with those that cannot be read, by name.
+    problems: BTreeMap<String, String>,
     /// Whether a newer version has written one. Then it is unknown which chunks are needed.
     pub(crate) has_newer: bool,
 }
@@ -65,16 +65,23 @@ pub struct ChainEnd {
     pub until_ms: u64,
 }
 
+impl Bases {
+    /// Fails if the newest base is unreadable, unless it was begun before `since_ms`.
+    pub(crate) fn require_newest(self, since_ms: u64) -> Result<Self, Error> {
+        if let Some((name, text)) = &self.unreadable
+            && self.complete.iter().all(|base| base.name < *name)
+            && !base::is_before(name, &base::stamp(since_ms))
+        {
+            return Err(Error::Store(text.clone()));
+        }
+        Ok(self)
+    }
+}
+
 impl Archive {
     /// Fails if the newest base is unreadable, since it may lead further than all others.
     pub(crate) async fn read_bases(&self) -> Result<Bases, Error> {
-        let bases = self.readable_bases().await?;
-        match &bases.unreadable {
-            Some((name, text)) if bases.complete.iter().all(|base| base.name < *name) => {
-                Err(Error::Store(text.clone()))
-            }
-            Some(_) | None => Ok(bases),
-        }
+        self.readable_bases().await?.require_newest(0)
     }
 
     pub(crate) async fn readable_bases(&self) -> Result<Bases, Error> {
@@ -96,7 +103,7 @@ impl Archive {
                 Some(Err(Error::Store(text))) => bases.unreadable = Some((name, text)),
                 Some(Err(error)) => {
                     bases.has_newer |= matches!(error, Error::TooNew(_));
-                    bases.problems.push(error.to_string());
+                    bases.problems.insert(name.clone(), error.to_string());
                     bases.unusable.push(name);
                 }
                 None => bases.unusable.push(name),
@@ -193,13 +200,22 @@ impl Catalog {
     /// The damage that was found.
     pub fn problems(&self) -> Vec<String> {
         let tips = self.tips.values().filter_map(|tip| tip.damage.as_ref());
-        let all: BTreeSet<&String> = self.bases.problems.iter().chain(tips).chain(self.open_damage()).collect();
+        let all: BTreeSet<&String> = self.bases.problems.values().chain(tips).chain(self.open_damage()).collect();
         let cut_short = self.bases().last().into_iter().flat_map(|base| &base.groups).filter_map(|group| {
             let (group, number) = (group.number, group.after.as_ref()?.number);
             let text = format!("expected chunk {number} of Raft group {group}, which the newest base follows, but the chain ends before it");
             self.tips.get(&group).is_none_or(|tip| tip.number < number).then_some(text)
         });
         all.into_iter().cloned().chain(cut_short).collect()
+    }
+
+    /// The same without the damaged bases that a newer one has replaced.
+    pub fn current_problems(&self) -> Vec<String> {
+        let mut current = self.clone();
+        if let Some((stamp, _)) = self.bases().last().and_then(|newest| newest.name.split_once('-')) {
+            current.bases.problems.retain(|name, _| !base::is_before(name, stamp));
+        }
+        current.problems()
     }
 
     /// How far the chains lead from `base`, and whether that is to their ends.
@@ -258,7 +274,7 @@ impl Catalog {
         let named = || self.bases().iter().filter(|base| name.is_none_or(|name| name == base.name));
         let Some(furthest) = named().max_by_key(|base| self.reach(base).0) else {
             let wanted = name.map_or("a complete base".to_owned(), |name| format!("the complete base {name:?}"));
-            let damage: String = self.bases.problems.iter().map(|problem| format!("; {problem}")).collect();
+            let damage: String = self.bases.problems.values().map(|problem| format!("; {problem}")).collect();
             return Err(Error::NotFound(format!("expected {wanted} in the archive, but there is none{damage}")));
         };
         let Some(until_ms) = until_ms else { return Ok(furthest) };

@@ -145,7 +145,7 @@ pub async fn promote(
             return Err(error);
         }
     }
-    let must_watch = matches!(is_claimed, Ok(false)) && !options.ignore_running;
+    let must_watch = !matches!(is_claimed, Ok(true)) && !options.ignore_running;
     let ended = async { promoter.reach_end(&mut replay, is_claimed?, &check).await }.await;
     replay.save()?;
     match ended {
@@ -158,7 +158,10 @@ pub async fn promote(
         Err(error) if options.does_without(&error) && (options.accept_unread || replay.progress().unread() == 0) => {
             check(replay.progress())?;
             // A store that refuses some objects can still show that the cluster runs.
-            if must_watch && let Err(growing @ Error::Conflict(_)) = archive.watch(options.watch).await {
+            if must_watch
+                && error.is_of_store()
+                && let Err(growing @ Error::Conflict(_)) = archive.watch(options.watch).await
+            {
                 return Err(growing);
             }
             monitor.log(&format!("warning: promotes without the store: {error}"));

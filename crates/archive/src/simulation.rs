@@ -28,6 +28,8 @@ pub struct Faults {
     pub conflicts_on_manifests: bool,
     /// It fails to read each object with this in its path.
     pub unreadable: Option<String>,
+    /// Whether a proxy answers each read with a bare 404. Writes and listings get through.
+    pub hides_objects: bool,
     /// Whether it deletes nothing.
     pub refuses_deletes: bool,
     /// Whether it lets an object be created twice.
@@ -125,6 +127,9 @@ impl ObjectStore for Faulty {
         self.travel().await?;
         if self.faults.lock().unreadable.as_ref().is_some_and(|part| path.as_ref().contains(part)) {
             return Err(failure("500 Internal Server Error"));
+        }
+        if self.faults.lock().hides_objects {
+            return Err(object_store::Error::NotFound { path: path.to_string(), source: "404 Not Found".into() });
         }
         self.objects.get_opts(path, options).await
     }

@@ -124,7 +124,7 @@ async fn follow(
         }
         if round % STUCK_ROUNDS == 0
             && (is_stuck || failures >= UNREADABLE_ROUNDS && archive.answers().await)
-            && let Err(error) = replay.rebase().await
+            && let Err(error) = replay.rebase(false).await
             && !error.is_obstacle()
         {
             monitor.log(&format!("warning: {error}"));

@@ -97,8 +97,9 @@ impl Store {
         let expected = format!("expected to {action} {}", self.url(name));
         move |error| {
             let text = format!("{expected}, but {}", cause(&error));
-            let is_denied =
-                ["403 Forbidden", "401 Unauthorized"].iter().any(|status| error.to_string().contains(status));
+            // Amazon refuses a session token with the status 400.
+            let signs = ["403 Forbidden", "401 Unauthorized", "<Code>ExpiredToken<", "<Code>InvalidToken<"];
+            let is_denied = signs.iter().any(|sign| error.to_string().contains(sign));
             if is_denied { Error::Denied(text) } else { Error::Store(text) }
         }
     }
@@ -166,8 +167,9 @@ impl Store {
         let result = self.objects().get(&self.path(name)).await;
         let text = result.as_ref().err().map(ToString::to_string).unwrap_or_default();
         // A proxy such as Traefik answers 404 while the store behind it is down.
-        if text.contains("404 Not Found") && !text.contains("NoSuchKey") && self.is_listed(name).await? {
-            return result.map(Some).map_err(self.failed("read", name));
+        if text.contains("404 Not Found") && !text.contains("NoSuch") && Box::pin(self.is_listed(name)).await? {
+            // It may have been written just now.
+            return self.objects().get(&self.path(name)).await.map(Some).map_err(self.failed("read", name));
         }
         self.found(name, result)
     }
@@ -312,6 +314,16 @@ mod tests {
             cause(&std::io::Error::other(answer)),
             "PUT http://store/a in 2ms - Server returned non-2xx status code: 403 Forbidden: SignatureDoesNotMatch: Check your key."
         );
+    }
+
+    #[test]
+    fn a_refused_token_is_no_outage_but_may_be_renewed() {
+        let store = Store::over(Arc::new(object_store::memory::InMemory::new()));
+        for (code, is_outage) in [("ExpiredToken", false), ("InvalidToken", false), ("RequestTimeout", true)] {
+            let source = format!("400 Bad Request: <Error><Code>{code}</Code></Error>").into();
+            let error = store.failed("write", "a")(object_store::Error::Generic { store: "S3", source });
+            assert_eq!((store.is_outage(&error), error.may_pass()), (is_outage, true), "{code}");
+        }
     }
 
     #[test]

@@ -92,7 +92,7 @@ impl Archive {
                     && (is_recorded || Self::of(&self.root, first).may_follow(own_ms, own_generation).await?);
                 Ok::<_, Error>(follows.then_some(until_ms))
             };
-            let until_ms = match look.await {
+            let until_ms = match Box::pin(look).await {
                 Ok(until_ms) => until_ms,
                 // An unreadable archive must hide neither a record nor the other archives.
                 Err(error) if self.store.may_concern_one_object(&error) => {

@@ -91,7 +91,7 @@ impl<S: Source> Archiver<'_, S> {
         }
         pruned.proof = None;
         let abandoned = base::stamp(end_ms(&catalog).saturating_sub(DAY_MS));
-        for name in catalog.bases.unusable.iter().filter(|name| is_before(name, &abandoned)) {
+        for name in catalog.bases.unusable.iter().filter(|name| base::is_before(name, &abandoned)) {
             self.archive.bases().below(name).remove().await?;
         }
         for group in catalog.tips.keys() {
@@ -103,9 +103,4 @@ impl<S: Source> Archiver<'_, S> {
         }
         if old.is_empty() { Ok(()) } else { self.reread_bases().await }
     }
-}
-
-/// Whether the folder has the name of a base from before `stamp`. Pruning leaves a folder with any other name alone.
-fn is_before(name: &str, stamp: &str) -> bool {
-    name.split_once('-').is_some_and(|(time, _)| time.len() == stamp.len() && time.starts_with('2') && time < stamp)
 }

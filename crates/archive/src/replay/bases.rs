@@ -11,6 +11,9 @@ use crate::chunk::index_after;
 use crate::manifest::{STATE, SavedFile};
 use crate::{Archive, Base, Catalog, Error, Patience, Store, backup, text};
 
+/// The time allowed between naming a base and taking its checkpoints.
+const CHECKPOINT_MS: u64 = 60_000;
+
 impl Catalog {
     /// The newest base that leads to `until`. With `name`, only that base is considered.
     pub fn base_for(&self, until: Until, name: Option<&str>) -> Result<&Base, Error> {
@@ -151,8 +154,12 @@ impl<'a, R: Replica> Replay<'a, R> {
 
     /// Installs the newest whole base that is ahead of the replica, which keeps its state until then. `false`: there is no way
     /// to go on.
-    pub(crate) async fn rebase(&mut self) -> Result<bool, Error> {
-        let bases = self.patience.retry(async || self.archive.read_bases().await).await?.complete;
+    ///
+    /// A replica that is at the end of all chains does without an unreadable base that it has long passed.
+    pub(crate) async fn rebase(&mut self, is_at_end: bool) -> Result<bool, Error> {
+        let since_ms = if is_at_end { self.progress.until_ms.saturating_sub(CHECKPOINT_MS) } else { 0 };
+        let bases =
+            self.patience.retry(async || self.archive.readable_bases().await?.require_newest(since_ms)).await?.complete;
         if self.relink(&bases).await? {
             return Ok(true);
         }

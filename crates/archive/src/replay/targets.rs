@@ -38,13 +38,13 @@ impl<R: Replica> Replay<'_, R> {
         loop {
             let obstacle = match self.repeat(async |replay| replay.pass(None, true).await).await {
                 // A newer base may not need the chunk that the store cannot read.
-                Err(error) if error.is_of_store() && self.archive.answers().await => match self.rebase().await {
+                Err(error) if error.is_of_store() && self.archive.answers().await => match self.rebase(false).await {
                     Ok(true) => continue,
                     Ok(false) | Err(_) => return Err(error),
                 },
                 ended => ended?,
             };
-            match self.rebase().await {
+            match self.rebase(obstacle.is_none()).await {
                 Ok(true) => {}
                 Ok(false) => return Ok(obstacle),
                 Err(error) if error.is_obstacle() => return Ok(obstacle.or(Some(error))),

@@ -7,6 +7,7 @@ use crate::replay::{Cause, Progress, Replica as _, Until};
 use crate::{EntryId, Patience, Position, RECOVERY_STEP, standby};
 
 const OTHER: &str = "0123456789abcdef0123456789abcdef";
+const THIRD: &str = "33333333333333333333333333333333";
 
 fn options(force: bool) -> promotion::Options {
     promotion::Options::new("a".into(), 0, 20 * SECOND, force)
@@ -130,7 +131,6 @@ async fn what_lies_behind_a_gap_is_left_only_if_the_loss_is_accepted() {
 
 #[tokio::test(start_paused = true)]
 async fn a_successor_is_named_even_under_force_and_an_unrelated_cluster_is_none() {
-    const THIRD: &str = "33333333333333333333333333333333";
     for (case, index, predecessor, age_ms, is_successor) in [
         ("recovered", RECOVERY_STEP + 5, None, 0, true),
         ("recorded", 5, Some(ID), 0, true),
@@ -264,4 +264,83 @@ async fn a_new_standby_alerts_and_waits_while_the_only_base_is_damaged() {
     };
     world.standby(&mut replica, &watched, story).await;
     assert_eq!((watched.problems(), replica.states()), (vec![], world.cluster.states()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_404_of_a_proxy_is_no_missing_chunk() {
+    let (world, mut replica) = (World::new(), Model::default());
+    world.standby(&mut replica, &Watched::new(), world.archived(world.work(2))).await;
+    world.archived(world.work(3)).await;
+    world.objects.faults().hides_objects = true;
+    assert_eq!(world.archive().promotion().await.unwrap(), None, "what is not listed is absent");
+    says(&world.promote_with(&mut replica, &options(true)).await.unwrap_err(), &["log/1/", "404 Not Found"]);
+    world.objects.faults().hides_objects = false;
+    assert_eq!(cause(world.promote_with(&mut replica, &options(true)).await), Cause::Archive);
+    assert_eq!(replica.states(), world.cluster.states());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_404_of_a_proxy_hides_no_growth_from_the_watch() {
+    let (world, mut replica, options) = (World::new(), Model::default(), options(false));
+    let outage = async {
+        pass_async(SECOND / 10).await;
+        world.objects.faults().hides_objects = true;
+    };
+    let story = Box::pin(futures::future::join(world.promote_with(&mut replica, &options), outage));
+    says(&world.archived(story).await.0.unwrap_err(), &["still growing"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_archive_hides_no_recorded_successor() {
+    let world = World::new();
+    world.archived(world.work(2)).await;
+    world.add_cluster(OTHER, 5, world.cluster.now_ms()).await;
+    world.add_cluster(THIRD, 5, world.cluster.now_ms()).await;
+    world.archive().record_successor(THIRD).await.unwrap();
+    for id in [OTHER, THIRD] {
+        world.objects.faults().unreadable = Some(id.into());
+        let refusal = world.promote_with(&mut Model::default(), &options(true)).await.unwrap_err();
+        says(&refusal, &[THIRD, "has taken its place"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn doing_without_the_store_does_not_waive_the_watch() {
+    for object in ["BASE.json", "PROMOTED"] {
+        let (world, mut replica, mut options) = (World::new(), Model::default(), options(false));
+        (options.without_store, options.store_timeout) = (true, SECOND);
+        world.standby(&mut replica, &Watched::new(), world.archived(world.work(2))).await;
+        let story = async {
+            world.objects.faults().unreadable = Some(object.into());
+            world.promote_with(&mut replica, &options).await
+        };
+        says(&world.archived(Box::pin(story)).await.unwrap_err(), &["still growing"]);
+        world.objects.faults().is_down = true;
+        assert_eq!(cause(world.promote_with(&mut replica, &options).await), Cause::Store, "{object}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_lost_chain_of_a_group_that_the_base_lacks_is_damage() {
+    let (world, mut replica) = (World::new(), Model::default());
+    let story = async {
+        world.cluster.add_group();
+        world.work(2).await;
+    };
+    world.archived(story).await;
+    world.archive().store.below("log/2").remove().await.unwrap();
+    says(&world.restore_to(&mut replica, Until::End, false).await.unwrap_err(), &["log/2/", "it is missing"]);
+    assert_eq!(cause(world.restore_to(&mut replica, Until::End, true).await), Cause::Damage);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_newest_base_stops_only_a_standby_that_may_need_it() {
+    for (seconds, is_needed) in [(2, true), (70, false)] {
+        let (world, mut replica) = (World::new(), Model::default());
+        world.standby(&mut replica, &Watched::new(), world.archived(world.work(seconds))).await;
+        world.objects.faults().unreadable = Some("BASE.json".into());
+        let refusal = world.promote_with(&mut replica, &options(false)).await.err();
+        assert_eq!(refusal.inspect(|error| says(error, &["BASE.json"])).is_some(), is_needed);
+        assert_eq!(replica.states(), world.cluster.states());
+    }
 }

@@ -174,3 +174,15 @@ async fn lost_chains_are_a_problem_and_the_new_base_follows_a_chunk_that_exists(
     let catalog = world.archive().checked_catalog().await.unwrap();
     assert_eq!((catalog.bases().len(), catalog.problems()), (2, vec![]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_base_is_a_current_problem_only_if_none_is_newer() {
+    let world = World::new();
+    a_week(&world).await;
+    let whole = world.catalog().await;
+    for (base, counts) in [(whole.bases().first(), (1, 0)), (whole.bases().last(), (2, 1))] {
+        world.objects.put(&object(base.unwrap(), "BASE.json"), b"damaged".to_vec().into()).await.unwrap();
+        let catalog = world.catalog().await;
+        assert_eq!((catalog.problems().len(), catalog.current_problems().len()), counts);
+    }
+}

@@ -126,7 +126,7 @@ async fn rehearse(args: &RehearseArgs, dir: &Path, begun: SystemTime) -> Result<
     let (store, patience) = (args.place.open()?, args.waiting.patience());
     let archive = patience.retry(async || Archive::find(&store, args.cluster_id.as_deref()).await).await?;
     let catalog = patience.retry(async || archive.catalog().await).await?;
-    let mut problems = catalog.problems();
+    let mut problems = catalog.current_problems();
     let mut standby = open(dir, Purpose::Restore)?;
     let mut replay =
         Replay::begin(&archive, &mut standby, catalog, Until::End, None, &patience).await.map_err(advised)?;
