@@ -176,6 +176,16 @@ impl Standby {
         Ok(Some(Finished { cluster, age: age(&progress, finished_ms), progress, queues, messages, standby_id: id }))
     }
 
+    /// Notes in a promoted directory that the archive records its promotion. Its node may be running. Blocks.
+    pub fn mark_recorded(data_dir: &Path) -> Result<(), Error> {
+        let dir = data_dir.join(DIR);
+        let Some(mut marker) = Marker::read(&dir)? else { return Ok(()) };
+        if let Some(progress) = &mut marker.progress {
+            progress.is_recorded = true;
+        }
+        marker.write(&dir)
+    }
+
     /// Whether a directory holds a node or a replay.
     pub fn is_occupied(data_dir: &Path) -> bool {
         [IDENTITY, DIR].iter().any(|name| data_dir.join(name).exists())

@@ -183,6 +183,15 @@ fn a_standby_survives_a_kill_and_is_promoted_with_a_raft_group_that_its_base_lac
     let again = new.rail(&["msg", "receive", "orders", "-o", "json"]).ends(0).json();
     assert_eq!(again[0]["id"], held[0]["id"], "what was leased is delivered again");
     assert_eq!(promote(&[]).ends(0).json(), promoted);
+
+    // As a promotion without the store leaves it. Only the first repeat needs the archive.
+    let path = data.join("standby/STANDBY.json");
+    let mut marker: Value = serde_json::from_slice(&fs::read(&path).expect("a marker")).expect("JSON");
+    marker["progress"]["is_recorded"] = Value::Bool(false);
+    fs::write(&path, marker.to_string()).expect("a marker");
+    promote(&[]).ends(0).says("now records");
+    fs::remove_dir_all(&folder).expect("an archive");
+    assert_eq!(promote(&[]).ends(0).json(), promoted);
 }
 
 #[test]

@@ -160,6 +160,10 @@ async fn repeat(args: &PromoteArgs, mut finished: Finished, monitor: &Monitor) -
                 "warning: the archive goes on until {end}; `rail archive restore` makes a copy with what this cluster lacks"
             ));
         }
+        // This comes last, so that a check that has failed is repeated.
+        if let Err(error) = Standby::mark_recorded(&args.data_dir) {
+            output::say(format!("warning: {error}"));
+        }
     }
     Ok(finished)
 }
