@@ -15,6 +15,8 @@ const NAME: &str = "PROMOTED";
 const FORMAT: u32 = 1;
 /// How often the chains are looked at during the watch.
 const LOOK: Duration = Duration::from_millis(500);
+/// The most that one look counts towards the watch. A store that stalls silences a live archiver too.
+const LONGEST_LOOK: Duration = Duration::from_secs(2);
 
 /// The content of `PROMOTED`. Whatever it holds, its presence says that a standby was promoted.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,9 +104,11 @@ impl Archive {
             before.extend(self.chain(group).last_number(None).await?.map(|number| (group, number)));
         }
         let mut every = ticks(LOOK);
-        let begun = every.tick().await;
+        let (mut last, mut watched) = (every.tick().await, Duration::ZERO);
         loop {
-            let is_over = every.tick().await - begun >= time;
+            let now = every.tick().await;
+            watched += LONGEST_LOOK.min(now - last);
+            last = now;
             for (group, number) in &before {
                 // A listing, because the 404 of a proxy would pass for a chunk that is not there.
                 if self.chain(*group).last_number(Some(*number)).await?.is_some() {
@@ -114,7 +118,7 @@ impl Archive {
                     )));
                 }
             }
-            if is_over {
+            if watched >= time {
                 return Ok(());
             }
         }
@@ -194,14 +198,16 @@ pub async fn record(archive: &Archive, options: &Options, monitor: &Monitor) -> 
 }
 
 /// For a promotion that was made without the store: fails if the archive shows another successor than its cluster, `id`.
+/// `false`: the search has failed, and the options allow that.
 pub async fn refuse_other_successors(
     archive: &Archive,
     id: &str,
     options: &Options,
     monitor: &Monitor,
-) -> Result<(), Error> {
+) -> Result<bool, Error> {
     let promoter = Promoter { archive, options, patience: Patience::new(options.store_timeout, monitor) };
-    promoter.refuse_rivals(Some(id)).await.map(drop)
+    promoter.refuse_rivals(Some(id)).await?;
+    Ok(options.ignore_successor || matches!(archive.successor(Some(id)).await, Ok(None)))
 }
 
 /// `false`: it is the promotion of another directory, and the options allow that.
@@ -237,7 +243,13 @@ impl Promoter<'_> {
         let Self { archive, options, patience } = self;
         patience.retry(async || archive.require_objects().await).await?;
         if !options.ignore_successor {
-            let found = match patience.retry(async || archive.successor(except).await).await {
+            let mut search = patience.retry(async || archive.successor(except).await).await;
+            if search.is_err()
+                && let Some(successor) = Box::pin(archive.successor_on_record(except)).await
+            {
+                search = Ok(Some(successor));
+            }
+            let found = match search {
                 Ok(successor) => successor.map(|successor| successor.to_string()),
                 Err(error) if !archive.answers().await => return Err(error),
                 Err(error) if options.does_without(&error) => {

@@ -187,13 +187,15 @@ impl<'a, R: Replica> Replay<'a, R> {
             let groups = self.replica.groups()?;
             let reached = groups.iter().map(|group| self.reached(*group)).min().unwrap_or(0);
             self.progress.until_ms = until_ms.map_or(reached, |until_ms| until_ms.min(reached));
+            // A chain that was begun anew after a loss has a time, but lacks the entries before it.
+            let has_entries = result.is_ok() || self.replica.applied(group)?.is_some();
             match result {
                 Ok(has_more) => pass.has_more |= has_more,
                 // The other chains may be readable.
                 Err(error) if error.is_of_store() => failure = Some(error),
                 Err(error) if !error.is_obstacle() => return Err(error),
                 // It lies beyond the target.
-                Err(_) if until_ms.is_some_and(|until_ms| until_ms <= self.reached(group)) => {}
+                Err(_) if has_entries && until_ms.is_some_and(|until_ms| until_ms <= self.reached(group)) => {}
                 Err(error) if matches!(pass.obstacle, None | Some(Error::Gap(_))) => {
                     pass.obstacle = Some(self.with_last_time(group, error));
                 }

@@ -64,6 +64,12 @@ impl Archive {
         self.store.below(FOLDER).list(None).try_collect().await
     }
 
+    /// For a search that has failed: a successor other than `except` that one listing of this archive shows.
+    pub(crate) async fn successor_on_record(&self, except: Option<&str>) -> Option<Successor> {
+        let id = self.recorded_successors().await.ok()?.into_iter().find(|id| Some(id.as_str()) != except)?;
+        Some(Successor { id, until_ms: 0, is_recorded: true })
+    }
+
     /// The successor with the newest archive. One that this cluster has outlived, such as a copy, does not count, nor does
     /// the line of the cluster `except`.
     pub(crate) async fn successor(&self, except: Option<&str>) -> Result<Option<Successor>, Error> {

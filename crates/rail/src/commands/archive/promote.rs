@@ -152,7 +152,7 @@ async fn repeat(args: &PromoteArgs, mut finished: Finished, monitor: &Monitor) -
         finished.progress.is_recorded = true;
         record_successor(&store, &finished).await;
         let alone = promotion::refuse_other_successors(&archive, &finished.cluster.cluster_id, &options, monitor).await;
-        alone.map_err(|error| refused(error, None))?;
+        let is_alone = alone.map_err(|error| refused(error, None))?;
         output::say("the archive now records that its cluster was replaced");
         let catalog = Patience::new(options.store_timeout, monitor).retry(async || archive.catalog().await).await?;
         if let Some(end) = catalog.until_ms().filter(|end_ms| *end_ms > until_ms).map(time) {
@@ -161,7 +161,7 @@ async fn repeat(args: &PromoteArgs, mut finished: Finished, monitor: &Monitor) -
             ));
         }
         // This comes last, so that a check that has failed is repeated.
-        if let Err(error) = Standby::mark_recorded(&args.data_dir) {
+        if is_alone && let Err(error) = Standby::mark_recorded(&args.data_dir) {
             output::say(format!("warning: {error}"));
         }
     }
