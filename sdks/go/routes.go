@@ -253,6 +253,12 @@ func (r *routes) askForLeader(a *attempt) {
 	if other.invoke(ctx, wire.MethodGetCluster, &wire.GetClusterRequest{}, &cluster, grpc.Header(&header)) != nil {
 		return
 	}
+	for _, group := range cluster.RaftGroups {
+		if group.Sealed {
+			// The late node may be its successor.
+			return
+		}
+	}
 	leads, leader := cluster.LeaderId == cluster.AnsweredBy, hintIn(header)
 	if cluster.LeaderId == 0 || !leads && (leader.address == "" || leader.address == a.node.address) {
 		return

@@ -392,6 +392,9 @@ impl QueueService for QueueApi {
         let v1::OpenSessionRequest { renew } = request.into_inner();
         let done = if renew == 0 {
             self.handle.open_session(timeout).await
+        } else if self.handle.is_all_sealed() {
+            // Only the successor knows whether the session lives.
+            return Err(Refusal::sealed().into());
         } else {
             let command = Command::OpenSession(OpenSession { renew, ..OpenSession::default() });
             self.handle.call(Call { command, id: None, repeat: false, timeout, audit: None }).await

@@ -1,9 +1,12 @@
 //! A planned switchover. The cluster is sealed, and then either a standby takes the seal or an operator cancels it.
 //!
-//! Both try to create the object `seal/NUMBER`, so only one of them succeeds.
+//! Both try to create the object `seal/NUMBER`, so only one of them succeeds. That holds only within one archive, so a hand-over
+//! announces its seal in one, and no other decides it.
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures::TryStreamExt as _;
 use serde::{Deserialize, Serialize};
 
 use crate::archiver::ticks;
@@ -11,6 +14,8 @@ use crate::manifest::pretty;
 use crate::{Archive, Catalog, Error};
 
 const FORMAT: u32 = 1;
+/// What the name of an announcement begins with.
+const AFTER: &str = "after-";
 /// How often a hand-over looks at the archive.
 const LOOK: Duration = Duration::from_millis(250);
 
@@ -57,9 +62,26 @@ fn name(seal: u64) -> String {
 }
 
 impl Archive {
-    /// Takes a seal for a standby, which may repeat this. Returns false if it was cancelled, and fails if another standby has it.
+    /// Says that this archive decides the next seal after `index` in the log of the first Raft group.
+    pub async fn announce_seal(&self, index: u64) -> Result<(), Error> {
+        self.store.claim(&format!("seal/{AFTER}{index}"), Bytes::new()).await.map(drop)
+    }
+
+    /// Whether the last record before this seal is an announcement, and not the outcome of an earlier seal.
+    pub async fn decides_seal(&self, seal: u64) -> Result<bool, Error> {
+        let names: Vec<String> = self.store.below("seal").list(None).try_collect().await?;
+        let read = |name: &String| Some((name.trim_start_matches(AFTER).parse::<u64>().ok()?, name.starts_with(AFTER)));
+        let last = names.iter().filter_map(read).filter(|(index, _)| *index < seal).max();
+        Ok(last.is_some_and(|(_, is_announcement)| is_announcement))
+    }
+
+    /// Takes a seal for a standby, which may repeat this. Returns false if it was cancelled or is another archive's, and fails if
+    /// another standby has it.
     pub async fn take_seal(&self, seal: &Seal, standby_id: &str) -> Result<bool, Error> {
         let Some(number) = seal.number() else { return Ok(false) };
+        if !self.decides_seal(number).await? {
+            return Ok(false);
+        }
         match self.decide_seal(number, Outcome::Taken { standby_id: standby_id.to_owned() }).await? {
             Outcome::Taken { standby_id: taker } if taker == standby_id => Ok(true),
             Outcome::Taken { .. } => Err(Error::Conflict(format!(

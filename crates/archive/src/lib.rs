@@ -3,6 +3,7 @@
 //! ```text
 //! CLUSTER/base/TIME-RANDOM/   a backup, and BASE.json with the place of each Raft group in its chain
 //! CLUSTER/log/GROUP/NUMBER    the chunks of a Raft group: its chain
+//! CLUSTER/seal/after-INDEX    says that this archive decides the next seal
 //! CLUSTER/seal/NUMBER         says that a hand-over was taken by a standby, or cancelled
 //! CLUSTER/PROMOTED            says that a standby has taken over
 //! CLUSTER/successors/ID       names a cluster that has taken its place

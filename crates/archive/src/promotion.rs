@@ -296,7 +296,7 @@ impl Promoter<'_> {
                 Ok(true) => return Ok(End::new(Cause::Seal, "the seal of a hand-over: nothing is lost")),
                 Ok(false) => patience
                     .monitor
-                    .log("warning: the hand-over was cancelled or is incomplete, so the cluster may have gone on"),
+                    .log("warning: the hand-over is cancelled, incomplete or not this archive's; more may follow"),
                 Err(Error::Conflict(_)) if options.ignore_promotion => {}
                 Err(Error::Conflict(text)) => {
                     return Err(Error::Conflict(format!("{text}; --ignore-promotion overrides this")));

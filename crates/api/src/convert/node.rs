@@ -29,7 +29,8 @@ pub(crate) fn status(status: NodeStatus, about: &About, clock: Option<&Clock>) -
         draining: status.draining,
         uptime: Some(duration(Duration::from_millis(status.uptime_ms))),
         unsafe_settings: Vec::new(),
-        serving: status.serving,
+        // A client would otherwise leave a slow call at the successor for this node.
+        serving: status.serving && !status.sealed,
         committed_index: status.committed_index.unwrap_or(0),
         flushed_index: status.flushed_index.unwrap_or(0),
         broken: status.broken.unwrap_or_default(),

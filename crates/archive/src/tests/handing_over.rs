@@ -6,6 +6,8 @@ use crate::handover::Seal;
 #[tokio::test(start_paused = true)]
 async fn the_first_to_decide_a_seal_wins_and_may_repeat_that() {
     let (archive, seal) = (World::new().archive(), |first, second| Seal::new(vec![(1, first), (2, second)]));
+    archive.announce_seal(6).await.unwrap();
+    archive.announce_seal(8).await.unwrap();
     for _ in 0..2 {
         assert!(archive.cancel_seal(7).await.unwrap());
         assert!(!archive.take_seal(&seal(7, 7), "a").await.unwrap());
@@ -13,5 +15,6 @@ async fn the_first_to_decide_a_seal_wins_and_may_repeat_that() {
         assert!(archive.take_seal(&seal(9, 9), "a").await.unwrap());
         assert!(!archive.cancel_seal(9).await.unwrap());
         says(&archive.take_seal(&seal(9, 9), "b").await.unwrap_err(), &["another data directory"]);
+        assert!(!archive.take_seal(&seal(12, 12), "a").await.unwrap(), "it was announced in another archive");
     }
 }

@@ -172,6 +172,8 @@ async fn only_a_seal_in_all_groups_that_is_not_cancelled_spares_the_watch() {
         world.promote_with(&mut replica, &options(false)).await
     };
     let story = async {
+        world.archive().announce_seal(6).await.unwrap();
+        world.archive().announce_seal(8).await.unwrap();
         assert!(world.archive().cancel_seal(7).await.unwrap());
         says(&promote(&[(1, 7), (2, 7)]).await.unwrap_err(), &["still growing"]);
         says(&promote(&[(1, 9)]).await.unwrap_err(), &["still growing"]);

@@ -81,6 +81,10 @@ impl RaftGroups {
         }
         let known = self.known();
         if !known.contains(&group) {
+            // The successor may have added it.
+            if self.first.hints.seal.is_sealed() {
+                return Err(CallError::Rejected(Rejection::Sealed(Default::default())));
+            }
             let reason = format!(
                 "expected a Raft group of this cluster, which has {}, but got group {group}; an operator adds the next one \
                  with `rail cluster add-raft-group {}`",

@@ -392,6 +392,9 @@ class Routes:
         except UnavailableError:
             return
         cluster, leader, error = await self._exchange(other, _pb.GetClusterRequest(), _ASK_TIMEOUT, {})
+        if error is None and any(group.sealed for group in cluster.raft_groups):
+            # The silent node may be its successor.
+            return
         if error is None and cluster.leader_id == cluster.answered_by:
             self._current = other
         elif leader is None or leader.address == silent.address:

@@ -64,7 +64,9 @@ export class LeaderProbe {
     const body = encodeRequest(method.input, {});
     const metadata = withToken(this.#settings.token);
     const reply = await connection.call({ method, body, metadata, timeoutMs: ASK_TIMEOUT_MS, signal });
-    const { leaderId, answeredBy } = fromBinary(method.output, reply.message);
+    const { leaderId, answeredBy, raftGroups } = fromBinary(method.output, reply.message);
+    // The silent node may be its successor.
+    if (raftGroups.some((group) => group.sealed)) return undefined;
     return leaderId !== 0n && leaderId === answeredBy ? { leader: origin } : hintOf(reply.headers, this.#settings);
   }
 }

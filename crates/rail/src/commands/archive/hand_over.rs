@@ -91,6 +91,10 @@ fn promoted(id: &str, next: &str) -> Failure {
     )
 }
 
+fn foreign_seal() -> Error {
+    Error::Conflict("expected the archive through which the cluster was sealed, but this is another".to_owned())
+}
+
 async fn seal(args: &HandOverArgs, admin: &Admin, id: &str, found: &ClusterSeal) -> Result<(), Failure> {
     let archive = Archive::find(&args.place.open()?, Some(id)).await?;
     if found.number == 0 {
@@ -102,6 +106,11 @@ async fn seal(args: &HandOverArgs, admin: &Admin, id: &str, found: &ClusterSeal)
         let coming: Vec<u64> = found.indexes.iter().map(|index| index + 1).collect();
         let next = "nothing was sealed: start `rail archive run` with this URL, or see its log";
         archive.until_restorable(&coming, args.wait).await.map_err(advise(next))?;
+        let index = found.indexes.first().copied().unwrap_or(0);
+        archive.announce_seal(index).await.map_err(advise("nothing was sealed: check that the store takes writes"))?;
+    } else if !archive.decides_seal(found.number).await? {
+        let next = "use the URL of that hand-over; after a recovery, call it off with --cancel and start again";
+        return Err(advise(next)(foreign_seal()));
     }
     let next = "the cluster may be sealed: run this command again, or unseal it with --cancel";
     let seal = admin.seal(id).await.map_err(advise(next))?;
@@ -150,10 +159,15 @@ async fn withdraw(args: &HandOverArgs, cluster: &ClusterInfo, seal: u64) -> Resu
         }
     }
     // A cancel that is refused must leave the seal for a promotion to take.
+    let mut decides = false;
     for archive in &archives {
+        decides |= archive.decides_seal(seal).await?;
         if !args.ignore_promotion && archive.promotion().await?.is_some() {
             return Ok(false);
         }
+    }
+    if !decides {
+        return Err(foreign_seal());
     }
     let mut is_alone = true;
     for archive in &archives {

@@ -332,7 +332,8 @@ final class Routes {
                 this, other, Calls.GET_CLUSTER, GetClusterRequest.getDefaultInstance(), headers(other), ASK_TIMEOUT);
         question.ended.thenRunAsync(() -> {
             GetClusterResponse cluster = question.reply();
-            if (cluster == null) {
+            // The slow node may be the successor of a sealed cluster.
+            if (cluster == null || cluster.getRaftGroupsList().stream().anyMatch(group -> group.getSealed())) {
                 return;
             }
             boolean leads = cluster.getLeaderId() == cluster.getAnsweredBy();
