@@ -25,6 +25,7 @@ impl Instance {
 
     /// Halts before a step with an undo is decided by an unsure one.
     pub(crate) fn screen_branch(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        self.screen_lasting_fallbacks(txn, at)?;
         let reads = self.unsure_reads(at.step);
         if reads.is_empty() {
             return Ok(());
@@ -38,6 +39,22 @@ impl Instance {
             !reads.iter().all(is_answered)
         };
         if needs_person && !is_planted(Bug::BranchUnasked) { self.lack_proof(txn) } else { Ok(()) }
+    }
+
+    /// Halts before a fallback without an undo is skipped. The pivot is the last chance for those behind it.
+    fn screen_lasting_fallbacks(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        let later = if self.graph.pivot.has(at.step) { self.graph.after_pivot() } else { Steps::NONE };
+        for fallback in later.iter().map(At::from).chain([at]) {
+            let is_replaced =
+                |step| self.definition.step(step).is_some_and(|step| step.optional && !step.undo.is_empty());
+            let is_fallback = self.unsure_reads(fallback.step).iter().any(is_replaced);
+            let step = self.step(fallback.step)?;
+            let lasts = !step.queue.is_empty() && step.undo.is_empty();
+            if is_fallback && lasts && self.is_wanted(txn, fallback)? == Ok(false) {
+                return self.lack_proof(txn);
+            }
+        }
+        Ok(())
     }
 
     /// Undoes a skipped step that the earlier cluster may have wanted, because an optional step ended otherwise there.

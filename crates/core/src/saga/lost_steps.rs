@@ -31,7 +31,7 @@ impl Instance {
         // The steps behind this one count too: their undos came first, but may have got stuck.
         let lost = self.lost_steps(txn, Steps::NONE)?;
         self.take_for_unknown(txn, lost.queued)?;
-        if !lost.unknown_lists.is_empty() {
+        if !lost.unknown_lists.is_empty() || self.has_kept_pivot() {
             self.withdraw_checks(txn)?;
             return self.halt(txn, HaltCause::Undone);
         }
@@ -43,7 +43,7 @@ impl Instance {
     pub(crate) fn fail_without_effect(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
         let lost = self.lost_steps(txn, Steps::of(at.step) | self.graph.behind(at.outer()))?;
         // The earlier cluster may have skipped this step, and completed the saga.
-        if !lost.unknown_lists.is_empty() || self.depends_on_unsure(at) {
+        if !lost.unknown_lists.is_empty() || self.depends_on_unsure(at) || self.has_kept_pivot() {
             return self.halt(txn, HaltCause::Failure);
         }
         self.take_for_unknown(txn, lost.queued)?;
@@ -56,6 +56,11 @@ impl Instance {
         let lost = self.lost_steps(txn, Steps::NONE)?;
         self.compensate(txn)?;
         self.add_lost_items(txn, lost.lists, None)
+    }
+
+    /// Whether the signal of its pivot waits for its turn. Its sender has heard of success, and may have acted on that.
+    fn has_kept_pivot(&self) -> bool {
+        !(self.graph.pivot & Steps(self.record.early)).is_empty()
     }
 
     /// `never_done`: steps that are known to have had no effect.

@@ -86,7 +86,14 @@ pub(crate) fn failed(
         ("", FailureClass::LeaseExpired) => "lease_expired",
         (code, _) => code,
     };
-    ended(txn, leased.place, of, effect, Why { code, text: &failed.failure.text })
+    let why = Why { code, text: &failed.failure.text };
+    if leased.lease.has_inbox || of.undo {
+        return ended(txn, leased.place, of, effect, why);
+    }
+    let Some(mut saga) = waiting(txn, leased.place, of)? else { return Ok(()) };
+    saga.fail_without_inbox(txn, of.at(), effect, why)?;
+    saga.advance(txn)?;
+    saga.save(txn)
 }
 
 /// The sweep has deleted a message that was purged, or that was deleted with its queue. A lease that the deletion has voided

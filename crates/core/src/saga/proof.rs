@@ -219,6 +219,27 @@ impl Instance {
         if needs_proof && self.marks(txn, at.item)?.succeeded().has(at.step) { self.lack_proof(txn) } else { Ok(()) }
     }
 
+    /// A step has failed at a worker without an inbox, which may have acked it in the earlier cluster.
+    pub(crate) fn fail_without_inbox(
+        &mut self,
+        txn: &mut Txn<'_>,
+        at: At,
+        effect: Effect,
+        why: Why<'_>,
+    ) -> Result<(), Fault> {
+        if !self.is_proving() || self.graph.pivot.has(at.step) {
+            return self.failed(txn, at, effect, why);
+        }
+        let step = self.step(at.step)?;
+        let (is_optional, has_undo) = (step.optional, !step.undo.is_empty());
+        // A step that only reads has no effect even when it succeeds.
+        let may_only_read = !is_optional && !has_undo;
+        self.failed(txn, at, if may_only_read { Effect::Unknown } else { effect }, why)?;
+        // A partner may refuse a step because it was undone.
+        let may_be_undone = is_optional && has_undo && matches!(effect, Effect::Rejected { .. });
+        if may_be_undone { self.lack_proof(txn) } else { Ok(()) }
+    }
+
     /// No inbox can say what the earlier cluster has done with one of its steps.
     pub(crate) fn lack_proof(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
         if let Some(proof) = &mut self.record.proof {
