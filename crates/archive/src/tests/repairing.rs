@@ -36,11 +36,11 @@ async fn any_missing_or_damaged_object_raises_the_alert_and_the_lag_until_a_new_
                 true => (World::chunk(number), Some(before.until_ms)),
                 false => (object(&world.catalog().await.bases()[0], name), None),
             };
-            world.objects.faults().refuses_bases = true;
             match is_missing {
                 true => world.objects.delete(&path).await.unwrap(),
                 false => world.damage(&path).await,
             }
+            world.objects.faults().refuses_bases = true;
             world.work(16).await;
             world.archiver.has_said(path.as_ref());
             assert_eq!(world.archiver.problems(), ["damaged", "store"], "{path}");

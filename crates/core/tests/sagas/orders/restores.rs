@@ -78,7 +78,8 @@ fn sagas_that_start_their_successors_are_not_marked_for_ever() -> Done {
 #[test]
 fn checks_take_no_room_from_starts() -> Done {
     let another = |id: &str| {
-        let verb = Some(SagaVerb::Start(StartSaga { input: ORDER.into(), ..StartSaga::default() }));
+        let headers = [("seller".to_owned(), "a".to_owned())].into();
+        let verb = Some(SagaVerb::Start(StartSaga { input: ORDER.into(), headers, ..StartSaga::default() }));
         commit(vec![SagaChange { saga: Some(key(id)), verb }], vec![], true)
     };
     for settings in [
