@@ -111,6 +111,7 @@ bugs! {
     ChildUnmarked "child-unmarked" "a saga that a repeated commit starts is not marked",
     // In `core`, in the branches of a marked saga: see `OF_LOST_TAILS`.
     BranchUnasked "branch-unasked" "a step that may have ended otherwise in the lost cluster decides a payment",
+    AckUnchecked "ack-unchecked" "a step's inbox is trusted to know of an undo that another worker has run",
     PlainOutputSure "plain-output-sure" "a worker without an inbox is trusted to repeat its output",
     SkippedStepProves "skipped-step-proves" "`no_effect` counts as proof for a step that the lost cluster may have skipped",
     UndoneOptionPasses "undone-option-passes" "a saga goes on unasked without an optional step that the lost cluster has undone",
@@ -196,6 +197,7 @@ impl Bug {
     /// The bugs of branches and of participants. `tests/lost_tail` catches these, and most bugs of restores.
     pub const OF_LOST_TAILS: &'static [Bug] = &[
         Bug::BranchUnasked,
+        Bug::AckUnchecked,
         Bug::PlainOutputSure,
         Bug::SkippedStepProves,
         Bug::UndoneOptionPasses,

@@ -56,10 +56,10 @@ impl<'a> Cluster<'a> {
         driver.ask(command).map(|_| driver)
     }
 
-    fn participant(&self, inbox: &Inbox<'_>, undos: &[&str]) -> anyhow::Result<Driver> {
+    fn participant(&self, inbox: &Inbox<'_>) -> anyhow::Result<Driver> {
         let postgres = inbox.settings();
         self.worker(
-            json!({"do": "participate", "steps": ["charge"], "undos": undos, "postgres": postgres, "in_transaction": true}),
+            json!({"do": "participate", "steps": ["charge"], "undos": ["refund"], "postgres": postgres, "in_transaction": true}),
         )
     }
 }
@@ -81,8 +81,8 @@ pub(super) fn checks(stage: &Stage<'_>) -> anyhow::Result<()> {
         key("of-another", "do")
     ))?;
 
-    // Nobody serves the undos, so whatever runs here would run for a check.
-    let drivers = [cluster.participant(&inbox, &[])?, cluster.worker(json!({"do": "work", "queue": "cash"}))?];
+    // Refunds wait for the undo of `ship`, which nobody serves. So whatever runs here would run for a check.
+    let drivers = [cluster.participant(&inbox)?, cluster.worker(json!({"do": "work", "queue": "cash"}))?];
     let written = WRITTEN.map(|(id, _, expected)| (("order", id), expected));
     for (saga, expected) in written.into_iter().chain([(REFUNDED, "compensating"), (PLAIN, "unproven")]) {
         until(&format!("the check of {}", saga.1), || same("the saga", standing(&judge, saga)?, expected))?;
@@ -118,22 +118,22 @@ pub(super) fn memory_proves_nothing(stage: &Stage<'_>) -> anyhow::Result<()> {
 fn back_up_and_lose(stage: &Stage<'_>, inbox: &Inbox<'_>, backup: &Path) -> anyhow::Result<()> {
     let cluster = Cluster::start(stage, &stage.file("lost"))?;
     let judge = cluster.judge();
-    judge.queues(&["charge", "cash", "refund", "ship", "receipts"])?;
-    let steps = |queue| vec![step("pay", queue, "refund"), step("ship", "ship", "")];
-    judge.define("order", steps("charge"))?;
+    judge.queues(&["charge", "cash", "refund", "ship", "recall", "receipts"])?;
+    let steps = |undo| vec![step("pay", "charge", undo), step("ship", "ship", "recall")];
+    judge.define("order", steps("refund"))?;
     judge.define("plain", steps("cash"))?;
     // No participant could decode these inputs.
-    for (saga, queue) in WRITTEN.map(|(id, ..)| (("order", id), "charge")).into_iter().chain([(PLAIN, "cash")]) {
+    for saga in WRITTEN.map(|(id, ..)| ("order", id)).into_iter().chain([PLAIN]) {
         judge.start(saga, &json!(7))?;
-        judge.ack(&judge.receive(queue)?)?;
+        judge.ack(&judge.receive("charge")?)?;
     }
 
-    let _driver = cluster.participant(inbox, &["refund"])?;
+    let _driver = cluster.participant(inbox)?;
     let input = body("order", [json!({})]);
     let retention = Some(Duration::from_secs(1));
     judge.define_for("brief", vec![step("pay", "charge", "refund")], retention)?;
     judge.start(TWIN, &input)?;
-    judge.define_for("brief", steps("charge"), retention)?;
+    judge.define_for("brief", steps("refund"), retention)?;
     judge.start(REUSED, &input)?;
     judge.step_is(REUSED, "pay", State::Done)?;
     judge.cancel(REUSED)?;

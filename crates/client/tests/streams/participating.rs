@@ -149,21 +149,21 @@ async fn a_check_reads_the_inbox_and_changes_no_later_answer() {
     assert!(!FileInbox::open(folder.path().join("other")).expect("an inbox").answers_checks());
     let inbox = FileInbox::builder(folder.path().join("inbox")).answers_checks().open().expect("an inbox");
     let working = Working::start(&server, &gateway, inbox, false);
-    let check = |step| server.put_saga("pay", "no JSON", v1::SagaDelivery { check: true, ..step });
+    let check = |step| server.put_saga("void", "no JSON", v1::SagaDelivery { check: true, ..step });
     let no_record = State::Dead("NO_RECORD".to_owned());
 
-    assert_eq!(ended(&server, check(payment("o-1", false))).await, no_record);
+    assert_eq!(ended(&server, check(payment("o-1", true))).await, no_record);
     assert_eq!(ended(&server, server.put_saga("pay", "42", payment("o-1", false))).await, State::Acked);
-    let checked = check(payment("o-1", false));
+    let checked = check(payment("o-1", true));
     assert_eq!(ended(&server, checked).await, State::Acked);
     assert_eq!(server.message(checked).output, "");
     assert_eq!(ended(&server, server.put_saga("void", "42", payment("o-1", true))).await, State::Acked);
-    assert_eq!(ended(&server, check(payment("o-1", false))).await, State::Dead("STEP_UNDONE".to_owned()));
+    assert_eq!(ended(&server, check(payment("o-1", true))).await, State::Dead("STEP_UNDONE".to_owned()));
 
     // The record of a saga from 1970 may have been pruned, so its undo stays in doubt.
     let started_at = Some((UNIX_EPOCH + Duration::from_secs(1)).into());
     let old = |undo| v1::SagaDelivery { started_at, ..payment("old", undo) };
-    assert_eq!(ended(&server, check(old(false))).await, no_record);
+    assert_eq!(ended(&server, check(old(true))).await, no_record);
     assert_eq!(ended(&server, server.put_saga("void", "42", old(true))).await, State::Acked);
 
     assert_eq!(gateway.asked(), ["pay o-1", "void o-1", "void perhaps old"]);

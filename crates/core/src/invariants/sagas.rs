@@ -91,7 +91,11 @@ fn expected_rows(id: u64, saga: &SagaRecord) -> Vec<Bytes> {
 /// A saga that waits for nothing is a defect: all that can begin has begun.
 fn check_position(id: u64, saga: &SagaRecord, graph: &Graph) -> Result<(), String> {
     let at = saga.position();
-    if saga.awaits_checks() && saga.open.iter().any(|open| !open.undo && open.message.is_some()) {
+    // Steps beside an acked one are open before its check.
+    let is_later = |open: &OpenStep| {
+        graph.pivot.has(open.step) || saga.checks().iter().any(|check| check.since_ms < open.since_ms)
+    };
+    if saga.awaits_checks() && saga.open.iter().any(|open| !open.undo && open.message.is_some() && is_later(open)) {
         return Err(format!("saga {id} has sent a step while a check is open: {saga:?}"));
     }
     if !saga.checks().is_empty() && saga.phase != i32::from(SagaPhase::Running) {

@@ -82,7 +82,7 @@ pub(crate) fn send(
     let At { step, item } = at;
     let (undo, check) = (work == Work::Undo, work == Work::Check);
     let definition = saga.step(step)?;
-    let name = if undo { &definition.undo } else { &definition.queue };
+    let name = if undo || check { &definition.undo } else { &definition.queue };
     let name = QueueRef { namespace: saga.record.key.namespace.clone(), name: name.clone() };
     let pivot = definition.pivot;
     let size = size(txn, saga, at, undo)?;
@@ -223,7 +223,7 @@ pub(crate) fn delivery(txn: &Txn<'_>, of: &StepOfMessage, body: &[u8]) -> Result
     let started_at = Some(Timestamp(saga.record.started_ms));
     let input_checksum = input::checksum(txn, &saga, of.item.is_none().then_some(body))?;
     let (repeats_since, repeats_until) = saga.repeats(txn)?.unzip();
-    let message = SagaMessage { step: saga.name(of.at())?, undo: of.undo, saga: saga.record.key };
+    let message = SagaMessage { step: saga.name(of.at())?, undo: of.undo || of.check, saga: saga.record.key };
     Ok(Some(SagaDelivery {
         message,
         outputs: found,

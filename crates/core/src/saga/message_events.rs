@@ -40,7 +40,9 @@ pub(crate) fn acked(
         saga.end_check(txn, of.at(), Ok(()))?;
     } else {
         saga.done_with(txn, of.at(), output, Why::default())?;
-        if !leased.lease.has_inbox && !is_planted(Bug::PlainAckProves) {
+        if leased.lease.has_inbox {
+            saga.check_acked(txn, of.at())?;
+        } else if !is_planted(Bug::PlainAckProves) {
             saga.note_unproven(txn, of.at())?;
         }
     }
@@ -112,7 +114,7 @@ pub(crate) fn swept(
     ended(txn, place, of, Effect::of(was_leased), Why::code("purged"))
 }
 
-/// A receive without `answers_checks` has met a check. Its worker would take that for the step, so the check fails.
+/// A receive without `answers_checks` has met a check. Its worker would take that for the undo, so the check fails.
 pub(crate) fn check_unanswered(txn: &mut Txn<'_>, place: Place, of: &StepOfMessage) -> Result<(), Fault> {
     message::withdraw(txn, &place.into())?;
     ended(txn, place, of, Effect::None, Why::default())

@@ -1,8 +1,7 @@
 //! A [marked](crate::saga::marked) saga goes on only on proof that the earlier cluster has undone none of its steps.
 //!
-//! A restore sends a *check* for each done step that has an undo, which a worker answers from its inbox. Sending the step itself again
-//! would repeat its effect where there is no inbox. No step starts while a check is open. A step that is done after the restore needs no
-//! check, since an inbox would have refused it if it were undone. Any step for which no inbox speaks halts the saga as unproven.
+//! Each done step that has an undo gets a *check*, at the restore or at its ack. It goes to the undo's worker, whose inbox alone is sure to
+//! know of an undo. No step starts while a check is open. Any step for which no inbox speaks halts the saga as unproven.
 
 use crate::fault::Fault;
 use crate::feature::Feature;
@@ -98,8 +97,7 @@ impl Instance {
 
     /// Forgets all earlier proof, sends the first checks, and takes back the steps that must wait for them.
     pub(crate) fn begin_proof(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
-        let is_decided = self.record.halt_cause() == Some(HaltCause::Undone);
-        if !txn.header.has(Feature::StepChecks) || self.record.key.shadow || is_decided {
+        if !txn.header.has(Feature::StepChecks) || self.record.key.shadow || self.is_known_undone() {
             return Ok(());
         }
         self.withdraw_checks(txn)?;
@@ -151,6 +149,26 @@ impl Instance {
         let item = Item { each: step, index };
         let steps = self.marks(txn, Some(item))?.succeeded() & chain.undoable;
         Ok(steps.iter().map(|step| At::inner(step, item)).collect())
+    }
+
+    /// Checks a step that an inbox has acked. Its undo may not go through that inbox.
+    pub(crate) fn check_acked(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        if self.may_be_undone(txn, at)? && !self.is_known_undone() && !is_planted(Bug::AckUnchecked) {
+            let check = self.send_check(txn, at)?;
+            self.record.proof.get_or_insert_default().checks.push(check);
+        }
+        Ok(())
+    }
+
+    /// Whether a step is done here, and needs proof that the earlier cluster has not undone it.
+    fn may_be_undone(&self, txn: &Txn<'_>, at: At) -> Result<bool, Fault> {
+        Ok(self.is_proving()
+            && !self.step(at.step)?.undo.is_empty()
+            && self.marks(txn, at.item)?.succeeded().has(at.step))
+    }
+
+    fn is_known_undone(&self) -> bool {
+        self.record.halt_cause() == Some(HaltCause::Undone)
     }
 
     /// A check has as much time as an undo, so that workers which start late still answer it.
@@ -215,8 +233,7 @@ impl Instance {
         if !self.step(at.step)?.queue.is_empty() && !is_planted(Bug::PlainOutputSure) {
             self.note_unsure(at.step);
         }
-        let needs_proof = self.is_proving() && !self.step(at.step)?.undo.is_empty();
-        if needs_proof && self.marks(txn, at.item)?.succeeded().has(at.step) { self.lack_proof(txn) } else { Ok(()) }
+        if self.may_be_undone(txn, at)? { self.lack_proof(txn) } else { Ok(()) }
     }
 
     /// A step has failed at a worker without an inbox, which may have acked it in the earlier cluster.

@@ -28,7 +28,8 @@ impl Instance {
         let open = self.record.open(at).or(self.record.check(at)).copied().unwrap_or_default();
         let output_bytes = self.output_size(txn, at)?;
         let definition = self.step(at.step)?;
-        let queue = if open.undo { &definition.undo } else { &definition.queue };
+        let is_check = self.record.check(at).is_some();
+        let queue = if open.undo || is_check { &definition.undo } else { &definition.queue };
         let each = self.record.each(at.step);
         Ok(SagaStepInfo {
             name: self.name(at)?,

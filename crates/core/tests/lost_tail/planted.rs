@@ -14,6 +14,7 @@ const CAUGHT: &[(Bug, Inboxes, Rule)] = &[
     (Bug::PlainAckProves, Inboxes::None, Rule::ShippedIsPaid),
     (Bug::FailedCheckProves, Inboxes::None, Rule::ShippedIsPaid),
     (Bug::AnyRetryVouches, Inboxes::None, Rule::ShippedIsPaid),
+    (Bug::AckUnchecked, Inboxes::Some, Rule::ShippedIsPaid),
     (Bug::BranchUnasked, Inboxes::All, Rule::ShippedIsPaid),
     (Bug::SkippedStepProves, Inboxes::All, Rule::ShippedIsPaid),
     (Bug::UndoneOptionPasses, Inboxes::All, Rule::RefundIsSeen),

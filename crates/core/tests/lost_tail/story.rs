@@ -61,8 +61,10 @@ impl Story {
         let mut queues = [Vec::new(), Vec::new()];
         for step in &definition.steps {
             let has_inbox = inboxes == Inboxes::All || (inboxes == Inboxes::Some && dice.one_in(2));
-            let names = [&step.queue, &step.undo].into_iter().filter(|name| !name.is_empty());
-            queues[usize::from(has_inbox)].extend(names.map(|name| queue(name)));
+            let undo_has_inbox = has_inbox && (inboxes == Inboxes::All || !dice.one_in(3));
+            for (name, has_inbox) in [(&step.queue, has_inbox), (&step.undo, undo_has_inbox)] {
+                queues[usize::from(has_inbox)].extend((!name.is_empty()).then(|| queue(name)));
+            }
         }
         Ok(Self {
             cluster: Cluster::new(&definition)?,
@@ -187,7 +189,7 @@ impl Story {
     }
 
     pub(super) fn lacks_inbox(&self, step: &str) -> bool {
-        self.queues[0].contains(&queue(step))
+        self.queues[0].contains(&queue(&format!("{step}.undo")))
     }
 
     fn start(&mut self, is_resent: bool) -> Outcome<()> {
@@ -234,7 +236,7 @@ impl Story {
             let fate = if FICKLE.contains(&step.as_str()) && self.dice.one_in(2) { Fate::Declined } else { fate };
             // Only an inbox is sure to repeat an output.
             let output = if step == RATE && !has_inbox && self.dice.one_in(2) { r#"{"risk":1}"# } else { "" };
-            // A worker without an inbox cannot tell a check from its step.
+            // A worker without an inbox cannot tell a check from an undo.
             let (verb, said) = match (saga.check && has_inbox, saga.message.undo) {
                 (true, _) => ("check", self.shop.check(step, fate)),
                 (false, true) => ("undo", self.shop.undo(step, has_inbox, fate)),

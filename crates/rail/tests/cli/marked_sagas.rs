@@ -78,8 +78,8 @@ fn only_a_retry_that_names_the_cause_vouches_for_unproven_sagas() {
     rail(&old, "saga start order o-1 x").ends(0);
     settle(&old, "pay", "ack");
     let server = restored_from(&old);
-    shows(&server, "order o-1", &["a worker of pay to check that pay was not undone"]);
-    rail(&server, "msg receive pay --wait 0s");
+    shows(&server, "order o-1", &["a worker of void to check that pay was not undone"]);
+    rail(&server, "msg receive void --wait 0s");
     shows(&server, "order o-1", &["RESTORED: a done step is unproven"]);
     rail(&server, "saga stuck").ends(0).says("rail saga retry order --all --code RESTORED --cause unproven");
     rail(&server, "saga retry order --all --code RESTORED --reason lost").ends(0).says("left out as unproven: 1");

@@ -14,7 +14,9 @@ use super::*;
 use crate::sagas::histories::{cancel, complete, completed, is_refused, retry, shows};
 
 const PAY: &str = "payment.hold";
+const VOID: &str = "payment.void";
 const RESERVE: &str = "stock.reserve";
+const RELEASE: &str = "stock.release";
 
 fn lines() -> Vec<SagaStep> {
     each("lines", "input.lines", vec![reserve()])
@@ -56,14 +58,19 @@ fn inbox(world: &mut World, name: &str, verdict: &Verdict) -> Result<Vec<String>
     Ok(steps.map(|of| of.message.step + if of.check { "?" } else { "" }).collect())
 }
 
+/// A worker with an inbox acks a step, and then its check.
+fn prove(world: &mut World, step: &SagaStep) -> Done {
+    [&step.queue, &step.undo].into_iter().try_for_each(|name| inbox(world, name, &acked("")).map(drop))
+}
+
 #[test]
 fn a_refunded_order_is_not_shipped_even_if_its_pivot_was_leased() -> Done {
     let mut world = paid(vec![ship()])?;
     take(&mut world, "ship", 1)?;
     assert_eq!(world.restore(0)?.len(), 1);
     is_empty(&world, "ship");
-    assert_eq!(inbox(&mut world, PAY, &undone())?, ["pay?"]);
-    work_off(&mut world, "payment.void")?;
+    assert_eq!(inbox(&mut world, VOID, &undone())?, ["pay?"]);
+    work_off(&mut world, VOID)?;
     shows(&world, Compensated, "CANCELLED", &[]);
     Ok(())
 }
@@ -72,9 +79,11 @@ fn a_refunded_order_is_not_shipped_even_if_its_pivot_was_leased() -> Done {
 fn a_saga_goes_on_once_its_done_steps_are_checked() -> Done {
     let mut world = restored(vec![reserve(), ship()])?;
     is_empty(&world, RESERVE);
-    assert_eq!(inbox(&mut world, PAY, &acked("ignored"))?, ["pay?"]);
+    assert_eq!(inbox(&mut world, VOID, &acked("ignored"))?, ["pay?"]);
     assert_eq!(step_info(&world, "pay")?.output_bytes, 0);
     assert_eq!(inbox(&mut world, RESERVE, &acked(""))?, ["reserve"]);
+    is_empty(&world, "ship");
+    assert_eq!(inbox(&mut world, RELEASE, &acked(""))?, ["reserve?"]);
     work_off(&mut world, "ship")?;
     shows(&world, Completed, "SHIPPED", &[]);
     Ok(())
@@ -87,7 +96,7 @@ fn all_items_are_checked_a_few_at_a_time() -> Done {
     world.restore(0)?;
     for count in [16, 16, 8] {
         is_empty(&world, "ship");
-        assert_eq!(inbox(&mut world, RESERVE, &acked(""))?.len(), count);
+        assert_eq!(inbox(&mut world, RELEASE, &acked(""))?.len(), count);
     }
     shows(&world, Running, "", &[("ship", Live)]);
     Ok(())
@@ -110,10 +119,10 @@ fn the_ack_of_a_worker_without_an_inbox_is_no_proof() -> Done {
 #[test]
 fn a_check_that_no_inbox_confirms_halts_its_saga() -> Done {
     let ends: [fn(&mut World) -> Done; 4] = [
-        |world| take(world, PAY, 9).map(|taken| assert_eq!(taken.len(), 0)),
-        |world| inbox(world, PAY, &Verdict::Reject(failure("NO_RECORD"))).map(drop),
+        |world| take(world, VOID, 9).map(|taken| assert_eq!(taken.len(), 0)),
+        |world| inbox(world, VOID, &Verdict::Reject(failure("NO_RECORD"))).map(drop),
         |world| {
-            world.play(Command::PurgeQueue(PurgeQueue { queue: Some(queue(PAY)) })).and_then(|_| world.pass(10_000))
+            world.play(Command::PurgeQueue(PurgeQueue { queue: Some(queue(VOID)) })).and_then(|_| world.pass(10_000))
         },
         |world| world.pass(11 * 60_000),
     ];
@@ -133,7 +142,7 @@ fn a_check_that_no_inbox_confirms_halts_its_saga() -> Done {
 fn only_the_retry_of_an_unproven_saga_vouches_and_only_until_the_next_restore() -> Done {
     let mut world = paid(vec![reserve(), ship()])?;
     world.restore(HOUR)?;
-    work_off(&mut world, PAY)?;
+    work_off(&mut world, VOID)?;
     for cause in [HaltCause::Deadline, HaltCause::Unproven] {
         is_halted(&world, "reserve", cause)?;
         retry(&mut world, "reserve")?;
@@ -142,13 +151,13 @@ fn only_the_retry_of_an_unproven_saga_vouches_and_only_until_the_next_restore() 
     shows(&world, Running, "", &[("ship", Live)]);
     world.outage(1_000)?;
     world.restore(0)?;
-    work_off(&mut world, PAY)?;
+    work_off(&mut world, VOID)?;
     is_halted(&world, "ship", HaltCause::Unproven)?;
 
     // An inbox knows better than the operator.
     retry(&mut world, "ship")?;
     is_empty(&world, "ship");
-    inbox(&mut world, RESERVE, &undone())?;
+    inbox(&mut world, RELEASE, &undone())?;
     assert_eq!(info(&world)?.phase, Compensating);
     Ok(())
 }
@@ -157,7 +166,7 @@ fn only_the_retry_of_an_unproven_saga_vouches_and_only_until_the_next_restore() 
 fn an_undone_saga_whose_lost_steps_are_unknown_can_only_be_cancelled() -> Done {
     let mut world =
         restored([vec![signal("accept")], each("lines", "steps.accept.output.lines", vec![reserve()])].concat())?;
-    inbox(&mut world, PAY, &undone())?;
+    inbox(&mut world, VOID, &undone())?;
     cancel(&mut world)?;
     world.restore(0)?;
     is_refused(&retry(&mut world, "accept")?, "SagaStepNotWaiting");
@@ -178,8 +187,8 @@ fn what_only_the_lost_cluster_has_reached_is_undone_too() -> Done {
             None => drop(force(&mut world)?),
         }
         assert_eq!(work_off(&mut world, "courier.cancel")?.len(), usize::from(verdict.is_some()));
-        assert_eq!(work_off(&mut world, "stock.release")?.len(), 40);
-        work_off(&mut world, "payment.void")?;
+        assert_eq!(work_off(&mut world, RELEASE)?.len(), 40);
+        work_off(&mut world, VOID)?;
         assert_eq!(info(&world)?.phase, Compensated);
     }
     Ok(())
@@ -189,8 +198,8 @@ fn what_only_the_lost_cluster_has_reached_is_undone_too() -> Done {
 fn a_fallback_that_is_skipped_here_is_undone() -> Done {
     let mut world = running(vec![courier(), when("steps.courier.failed", reserve()), ship()], 0)?;
     world.restore(0)?;
-    inbox(&mut world, "courier.own", &acked(""))?;
-    assert_eq!(work_off(&mut world, "stock.release")?.len(), 1);
+    prove(&mut world, &courier())?;
+    assert_eq!(work_off(&mut world, RELEASE)?.len(), 1);
     work_off(&mut world, "ship")?;
     shows(&world, Completed, "SHIPPED", &[("reserve", Skipped)]);
     Ok(())
@@ -232,7 +241,7 @@ fn a_stuck_step_shows_a_later_cancel() -> Done {
     let mut world = paid(vec![ship()])?;
     world.restore(HOUR)?;
     cancel(&mut world)?;
-    work_off(&mut world, PAY)?;
+    work_off(&mut world, VOID)?;
     is_halted(&world, "ship", HaltCause::Cancelled)?;
     assert!(info(&world)?.events.last().is_some_and(|event| event.text.starts_with("the saga was cancelled")));
     assert_eq!(world.messages("orders.review")?.len(), 1);
@@ -251,7 +260,7 @@ fn signals_and_pauses_pass_neither_the_pivot_nor_the_end_before_the_checks() -> 
         complete(&mut world, "accept", done(""))?;
         world.pass(2_000)?;
         assert_eq!(info(&world)?.phase, Running);
-        inbox(&mut world, PAY, &acked(""))?;
+        inbox(&mut world, VOID, &acked(""))?;
         assert_eq!(info(&world)?.phase, Completed);
     }
     Ok(())
@@ -264,7 +273,7 @@ fn a_step_that_a_call_ends_is_unproven() -> Done {
         if is_early {
             complete(&mut world, "reserve", done(""))?;
         }
-        inbox(&mut world, PAY, &acked(""))?;
+        inbox(&mut world, VOID, &acked(""))?;
         complete(&mut world, "reserve", done(""))?;
         is_halted(&world, "ship", HaltCause::Unproven)?;
     }
@@ -280,7 +289,7 @@ fn the_answer_to_a_check_closes_no_breaker() -> Done {
     let settings = Some(QueueSettings { dependencies, ..QueueSettings::default() });
     for command in [
         Command::PutDependency(PutDependency { dependency: Some(bank.clone()), settings: breaker }),
-        Command::CreateQueue(CreateQueue { queue: Some(queue(PAY)), settings }),
+        Command::CreateQueue(CreateQueue { queue: Some(queue(VOID)), settings }),
     ] {
         world.play(command)?.map_err(|why| format!("{why:?}"))?;
     }
@@ -289,9 +298,9 @@ fn the_answer_to_a_check_closes_no_breaker() -> Done {
     work_off(&mut world, PAY)?;
     world.pass(120_000)?;
     world.restore(0)?;
-    inbox(&mut world, PAY, &Verdict::Unavailable(Unavailable::default()))?;
+    inbox(&mut world, VOID, &Verdict::Unavailable(Unavailable::default()))?;
     world.pass(120_000)?;
-    assert_eq!(inbox(&mut world, PAY, &acked(""))?, ["pay?"]);
+    assert_eq!(inbox(&mut world, VOID, &acked(""))?, ["pay?"]);
     let Answer::Dependencies(found) = world.ask(&Query::Dependency(bank))? else {
         return Err("expected the bank".into());
     };
@@ -307,7 +316,7 @@ fn the_retry_of_a_stuck_pivot_waits_for_the_checks() -> Done {
     world.restore(0)?;
     retry(&mut world, "ship")?;
     is_empty(&world, "ship");
-    inbox(&mut world, PAY, &acked(""))?;
+    inbox(&mut world, VOID, &acked(""))?;
     shows(&world, Running, "", &[("ship", Live)]);
     Ok(())
 }
@@ -346,8 +355,8 @@ fn the_signal_of_a_pivot_is_kept_but_passes_no_halt() -> Done {
 fn an_overdue_undo_of_a_fallback_does_not_compensate_its_saga() -> Done {
     let mut world = running(vec![courier(), when("steps.courier.failed", reserve()), pivot()], 0)?;
     world.restore(0)?;
-    inbox(&mut world, "courier.own", &acked(""))?;
-    deliveries(&mut world, Receive { lease_ms: HOUR, ..with_inbox("stock.release", 1) })?;
+    prove(&mut world, &courier())?;
+    deliveries(&mut world, Receive { lease_ms: HOUR, ..with_inbox(RELEASE, 1) })?;
     world.pass(12 * 60_000)?;
     shows(&world, Running, "NEEDS_REVIEW", &[]);
     Ok(())
@@ -373,8 +382,8 @@ fn a_step_that_may_have_ended_otherwise_decides_no_payment() -> Done {
 #[test]
 fn no_effect_is_no_proof_for_a_step_that_the_lost_cluster_may_have_skipped() -> Done {
     let mut world = restored(vec![courier(), when("steps.courier.done", reserve()), ship()])?;
-    inbox(&mut world, PAY, &acked(""))?;
-    inbox(&mut world, "courier.own", &acked(""))?;
+    inbox(&mut world, VOID, &acked(""))?;
+    prove(&mut world, &courier())?;
     inbox(&mut world, RESERVE, &Verdict::NoEffect(failure("NO")))?;
     is_halted(&world, "reserve", HaltCause::Failure)
 }
@@ -384,7 +393,7 @@ fn an_unproven_or_overdue_saga_hears_of_a_failed_signal() -> Done {
     for later_ms in [0, HOUR] {
         let mut world = paid(vec![signal("accept"), ship()])?;
         world.restore(later_ms)?;
-        work_off(&mut world, PAY)?;
+        work_off(&mut world, VOID)?;
         assert_eq!(complete(&mut world, "accept", StepResult::Failed(failure("NO")))?, completed(false));
         is_halted(&world, "accept", HaltCause::Failure)?;
     }
@@ -397,7 +406,7 @@ fn a_pause_keeps_its_end_while_proof_is_lacking() -> Done {
         let mut world = restored(vec![SagaStep { wait_ms: 20_000, pivot, ..step("rest", "", "") }])?;
         let until = world.now.cluster + 20_000;
         world.pass(10_000)?;
-        work_off(&mut world, PAY)?;
+        work_off(&mut world, VOID)?;
         retry(&mut world, "rest")?;
         assert_eq!(step_info(&world, "rest")?.wait_until.map(|at| at.0), Some(until));
     }
@@ -423,6 +432,51 @@ fn a_resent_start_goes_on_only_on_proof() -> Done {
     change(&mut world, SagaVerb::Start(StartSaga { input: ORDER.into(), headers, ..StartSaga::default() }))?;
     work_off(&mut world, PAY)?;
     is_halted(&world, "ship", HaltCause::Unproven)?;
+    Ok(())
+}
+
+#[test]
+fn the_inbox_of_a_step_does_not_speak_for_an_undo_without_one() -> Done {
+    for mut world in [running(vec![pay(), ship()], 0)?, paid(vec![ship()])?] {
+        world.restore(0)?;
+        inbox(&mut world, PAY, &acked(""))?;
+        assert_eq!(take(&mut world, VOID, 1)?.len(), 0);
+        is_halted(&world, "ship", HaltCause::Unproven)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_rejection_without_an_inbox_neither_refunds_nor_ships() -> Done {
+    let mut world = restored(vec![step("quote", "quote", ""), ship()])?;
+    inbox(&mut world, VOID, &acked(""))?;
+    answer(&mut world, "quote", &Verdict::NoEffect(failure("SOLD_OUT")))?;
+    is_halted(&world, "quote", HaltCause::Failure)?;
+
+    let mut world = running(vec![courier(), ship()], 0)?;
+    world.restore(0)?;
+    answer(&mut world, "courier.own", &Verdict::Reject(failure("CANCELLED")))?;
+    is_halted(&world, "ship", HaltCause::Unproven)
+}
+
+#[test]
+fn a_fallback_without_an_undo_is_not_skipped_unasked() -> Done {
+    let post = || when("steps.courier.failed", step("post", "post", ""));
+    for (steps, stuck) in [(vec![courier(), post(), ship()], "post"), (vec![courier(), ship(), post()], "ship")] {
+        let mut world = running(steps, 0)?;
+        world.restore(0)?;
+        prove(&mut world, &courier())?;
+        is_halted(&world, stuck, HaltCause::Unproven)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_saga_that_has_taken_the_signal_of_its_pivot_does_not_compensate_unasked() -> Done {
+    let mut world = restored(vec![SagaStep { pivot: true, ..signal("accept") }])?;
+    complete(&mut world, "accept", done(""))?;
+    inbox(&mut world, VOID, &undone())?;
+    assert_eq!(info(&world)?.halted_by, Some(HaltCause::Undone));
     Ok(())
 }
 

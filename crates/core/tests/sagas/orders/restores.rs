@@ -90,7 +90,7 @@ fn checks_take_no_room_from_starts() -> Done {
         let mut world = World { is_modelled: false, ..World::in_format(UseFormat::newest())? };
         let settings = Some(settings);
         must(&mut world, Command::CreateQueue(CreateQueue { queue: Some(queue("payment.hold")), settings }))?;
-        define(&mut world, definition(vec![pay(), ship()]))?;
+        define(&mut world, definition(vec![SagaStep { undo: "payment.hold".into(), ..pay() }, ship()]))?;
         must(&mut world, another("o-1"))?;
         work_off(&mut world, "payment.hold")?;
         // The second restore replaces the check of the first.
