@@ -10,6 +10,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::admin_service_client::AdminServiceClient as Admin;
+use ticketrail_proto::v1::cluster_service_client::ClusterServiceClient as Clusters;
 use ticketrail_proto::v1::commit_service_client::CommitServiceClient as Commits;
 use ticketrail_proto::v1::dead_letter_service_client::DeadLetterServiceClient as DeadLetters;
 use ticketrail_proto::v1::queue_service_client::QueueServiceClient as Queues;
@@ -59,6 +60,11 @@ impl Nodes {
 
     pub(crate) fn cluster_id(&self) -> anyhow::Result<String> {
         Ok(self.status()?.cluster_id)
+    }
+
+    pub(crate) fn seal(&self) -> anyhow::Result<()> {
+        let seal = v1::SealClusterRequest { cluster_id: self.cluster_id()?, validate_only: false };
+        self.call(seal, async |channel, request| Clusters::new(channel).seal_cluster(request).await).map(drop)
     }
 
     /// The index of a node that is a follower now.

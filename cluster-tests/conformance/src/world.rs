@@ -125,7 +125,7 @@ fn access(tokens: &BTreeMap<String, String>) -> String {
             "[identities.{name}]\ntokens = [\"sha256:{hash}\"]\nallow = [{{ verbs = {verbs:?}, namespace = \"*\" }}]\n"
         )
     };
-    let verbs = ["view", "read", "send", "receive", "operate", "configure"];
+    let verbs = ["view", "read", "send", "receive", "operate", "configure", "admin"];
     // The nemesis finds the leader by its metrics.
     "open_metrics = true\n".to_owned()
         + &identity("sdk", SDK_TOKEN, &verbs[..4])

@@ -18,6 +18,8 @@ use crate::wait::{same, until};
 const SENDS: u64 = 10;
 /// How many seconds a client leaves an address alone that has shown another id.
 const AVOID_SECONDS: u64 = 10;
+/// After so many questions about the leader, a client has acted on the first answer.
+const QUESTIONS: u32 = 3;
 
 /// The address that a client is given, and the one that all replies there name as the leader's. Both lead to the run's cluster.
 struct Addresses<'a> {
@@ -192,4 +194,31 @@ pub(super) fn none_given(stage: &Stage<'_>) -> anyhow::Result<()> {
     addresses.given.give(Hints::None);
     addresses.given.lead_to(&stage.world.nodes[stage.world.direct.follower()?]);
     addresses.work(&addresses.driver("")?, 0)
+}
+
+/// As after a switchover, where the run's cluster is the successor.
+pub(super) fn sealed_leader(stage: &Stage<'_>) -> anyhow::Result<()> {
+    stage.judge.queues(&["orders"])?;
+    let old = OtherCluster::start(stage)?;
+    old.nodes.seal()?;
+    let (successor, sealed) = (Proxy::with_one_port(stage.world)?, Proxy::with_one_port(stage.world)?);
+    sealed.lead_to(&old.address);
+    let addresses = [successor.addresses(), sealed.addresses()].concat();
+    let driver = stage.driver_with(json!({"addresses": addresses}))?;
+    // A timeout or a killed node rightly ends an attempt, but a client that moves to the sealed leader repeats every slow send.
+    until("a slow send that stays at the successor", || {
+        driver.ask(send("orders", "quick"))?;
+        let writes = successor.seen().writes;
+        successor.hold_writes(true);
+        driver.tell(&send("orders", "slow"))?;
+        let held = until("an answer to hold", || same("one has come", successor.seen().writes > writes, true));
+        let enough = sealed.seen().calls + QUESTIONS;
+        let asked =
+            until("questions to the sealed leader", || same("enough have come", sealed.seen().calls >= enough, true));
+        successor.hold_writes(false);
+        let reply = driver.reply()?;
+        held.and(asked)?;
+        ensure!(reply.get("ok").is_some(), "expected the send to succeed, but got {reply}");
+        same("attempts at the successor", successor.seen().writes - writes, 1)
+    })
 }

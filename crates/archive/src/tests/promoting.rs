@@ -77,3 +77,19 @@ async fn a_promotion_that_its_caller_refuses_is_not_recorded() {
         .unwrap_err();
     assert_eq!(world.archive().promotion().await.unwrap(), None);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_stall_does_not_use_up_the_watch() {
+    let (world, mut replica) = (World::new(), Model::default());
+    world.archived(world.work(2)).await;
+    let mut promoting = Box::pin(world.promote(&mut replica, "a", false));
+    assert!(tokio::time::timeout(SECOND, &mut promoting).await.is_err(), "it is watching");
+    // Neither the promotion nor an archiver runs, as if both waited for the store.
+    pass_async(30 * SECOND).await;
+    let archiving = async {
+        pass_async(3 * SECOND).await;
+        world.archived(world.work(2)).await;
+    };
+    let (promoted, ()) = futures::future::join(promoting, Box::pin(archiving)).await;
+    says(&promoted.unwrap_err(), &["still growing"]);
+}

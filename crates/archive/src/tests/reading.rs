@@ -307,6 +307,16 @@ async fn an_unreadable_archive_hides_no_recorded_successor() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_search_that_fails_altogether_hides_no_recorded_successor() {
+    let (world, mut replica) = (World::new(), Model::default());
+    world.standby(&mut replica, &Watched::new(), world.archived(world.work(2))).await;
+    world.archive().record_successor(OTHER).await.unwrap();
+    world.add_cluster(OTHER, 5, world.cluster.now_ms()).await;
+    world.objects.faults().hides_objects = true;
+    says(&world.promote_with(&mut replica, &options(true)).await.unwrap_err(), &[OTHER, "has taken its place"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn doing_without_the_store_does_not_waive_the_watch() {
     for object in ["BASE.json", "PROMOTED"] {
         let (world, mut replica, mut options) = (World::new(), Model::default(), options(false));
@@ -333,6 +343,23 @@ async fn the_lost_chain_of_a_group_that_the_base_lacks_is_damage() {
     world.archive().store.below("log/2").remove().await.unwrap();
     says(&world.restore_to(&mut replica, Until::End, false).await.unwrap_err(), &["log/2/", "it is missing"]);
     assert_eq!(cause(world.restore_to(&mut replica, Until::End, true).await), Cause::Damage);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_chain_that_was_begun_anew_restores_no_earlier_time() {
+    let world = World::new();
+    let story = async {
+        world.cluster.add_group();
+        world.work(2).await;
+        let until_ms = world.cluster.now_ms();
+        world.work(2).await;
+        until_ms
+    };
+    let until_ms = world.archived(story).await;
+    world.archive().store.below("log/2").remove().await.unwrap();
+    world.cluster.purge(&[0, 1]);
+    world.archived(world.work(2)).await;
+    says(&world.restore(Some(until_ms)).await.unwrap_err(), &["log/2/", "it is a gap"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -184,11 +184,17 @@ fn a_standby_survives_a_kill_and_is_promoted_with_a_raft_group_that_its_base_lac
     assert_eq!(again[0]["id"], held[0]["id"], "what was leased is delivered again");
     assert_eq!(promote(&[]).ends(0).json(), promoted);
 
-    // As a promotion without the store leaves it. Only the first repeat needs the archive.
+    // As a promotion without the store leaves it. Repeats need the archive until one has searched it for rivals.
     let path = data.join("standby/STANDBY.json");
     let mut marker: Value = serde_json::from_slice(&fs::read(&path).expect("a marker")).expect("JSON");
     marker["progress"]["is_recorded"] = Value::Bool(false);
     fs::write(&path, marker.to_string()).expect("a marker");
+    let neighbour = folder.join("0".repeat(32));
+    fs::create_dir(&neighbour).expect("a directory");
+    // Not even root can list a link to itself.
+    std::os::unix::fs::symlink("successors", neighbour.join("successors")).expect("a link");
+    promote(&["--force", "--store-timeout", "1ms"]).ends(0).says("the search for one has failed");
+    fs::remove_dir_all(&neighbour).expect("a directory");
     promote(&[]).ends(0).says("now records");
     fs::remove_dir_all(&folder).expect("an archive");
     assert_eq!(promote(&[]).ends(0).json(), promoted);

@@ -8,7 +8,11 @@ use crate::orders::rail;
 use crate::server::Server;
 
 fn archiver(server: &Server) -> (Background, String) {
-    let url = path(server, "archive").display().to_string();
+    archiver_in(server, "archive")
+}
+
+fn archiver_in(server: &Server, folder: &str) -> (Background, String) {
+    let url = path(server, folder).display().to_string();
     let archiver = Background::rail(server, &["archive", "run", &url, "--every", "20ms"]);
     archiver.until_it_says("took the base");
     (archiver, url)
@@ -60,6 +64,18 @@ fn a_hand_over_is_called_off_only_through_its_archive_and_needs_an_archiver() {
     assert!(!is_sealed());
     // The archived log still ends at the seal.
     assert!(!promotes_without_loss(&server, &url));
+}
+
+#[test]
+fn a_second_archive_of_the_cluster_neither_repeats_nor_cancels_a_hand_over() {
+    let server = Server::start(&[]);
+    let (_archiver, url) = archiver(&server);
+    let (_second, other) = archiver_in(&server, "other");
+    server.rail(&["archive", "hand-over", &url]).ends(0);
+    for flags in [&[][..], &["--cancel"], &["--cancel", "--ignore-promotion"]] {
+        server.rail(&[&["archive", "hand-over", other.as_str()][..], flags].concat()).ends(5).says("this is another");
+    }
+    assert!(promotes_without_loss(&server, &url));
 }
 
 #[test]

@@ -94,3 +94,19 @@ async fn only_stale_reads_are_answered_and_no_wait_lasts() {
     server.admin().await.get_status(v1::GetStatusRequest::default()).await.expect("answered");
     admin.back_up(true).await.expect("begun");
 }
+
+#[tokio::test]
+async fn a_sealed_leader_is_not_serving_and_leaves_unknown_sessions_and_raft_groups_to_its_successor() {
+    let server = Server::start().await;
+    let admin = Client::builder().address(&server.address).connect().expect("a client").admin();
+    let id = admin.cluster().await.expect("shown").cluster_id;
+    admin.seal(&id).await.expect("sealed");
+
+    let status = server.admin().await.get_status(v1::GetStatusRequest::default()).await.expect("answered").into_inner();
+    assert_eq!((status.role(), status.serving), (v1::NodeRole::Leader, false));
+    let mut queues = server.queues().await;
+    let renewal = v1::OpenSessionRequest { renew: u64::MAX };
+    assert_eq!(why(&queues.open_session(renewal).await.expect_err("refused")).1, "DRAINING");
+    let order = v1::EnqueueRequest { namespace: "shop@2".into(), ..enqueue("orders", vec![message("espresso")]) };
+    assert_eq!(why(&queues.enqueue(order).await.expect_err("refused")).1, "DRAINING");
+}
