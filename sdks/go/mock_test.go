@@ -305,3 +305,15 @@ func TestAWorkerStopsAlthoughNothingElseDoes(t *testing.T) {
 		t.Fatal("expected the worker to stop, but it goes on")
 	}
 }
+
+func TestSealedNodesAreNotPreferredToOneThatWasDown(t *testing.T) {
+	t.Parallel()
+	info := &errdetails.ErrorInfo{Domain: "ticketrail", Reason: "DRAINING", Metadata: map[string]string{"sealed": "true"}}
+	refused, _ := status.New(codes.Unavailable, "sealed").WithDetails(info)
+	sealed := methods{wire.MethodEnqueue: func(grpc.ServerStream) error { return refused.Err() }}
+	client := clientOf(t, mockNode(t, sealed), mockNode(t, sealed), mockNode(t, methods{wire.MethodEnqueue: always(enqueued("m"))}))
+	client.routes.nodes[2].avoidedUntil = time.Now().Add(time.Hour)
+	if _, err := client.Send(t.Context(), "q", Message{Body: 1}); err != nil {
+		t.Fatal(err)
+	}
+}

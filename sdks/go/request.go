@@ -250,6 +250,8 @@ func (c *Client) attempt(ctx context.Context, r *request, wait time.Duration, de
 	switch {
 	case failed.Kind == ErrRefused, limited.Err() == context.Canceled:
 		health = nodeFine
+	case failed.Metadata["sealed"] != "":
+		health = nodeSealed
 	case failed.Reason == "WRONG_CLUSTER", !sent && answer.Code() == codes.Unavailable,
 		failed.Reason == "" && took >= attemptTimeout+wait:
 		health = nodeDown

@@ -197,6 +197,7 @@ type nodeHealth int
 const (
 	nodeFine     nodeHealth = iota // or nothing was found out
 	nodeDoubtful                   // it cannot serve now, or its connection broke
+	nodeSealed                     // it is no better than its successor, which was unreachable a moment ago
 	nodeDown                       // it is unreachable, silent, or of another cluster
 )
 
@@ -211,8 +212,10 @@ func (r *routes) end(a *attempt, health nodeHealth, reply metadata.MD) {
 	if r.current == a.node && (health == nodeDown || !r.follow(a.node, hintIn(reply)) && health != nodeFine) {
 		r.rotate()
 	}
-	if health == nodeDown {
+	if health == nodeSealed || health == nodeDown {
 		a.node.avoidedUntil = time.Now().Add(avoidFor)
+	}
+	if health == nodeDown {
 		r.leave(a.node)
 		a.node.drop()
 	}

@@ -280,6 +280,9 @@ class Routes:
         if error.reason in ("UNAUTHENTICATED", "PERMISSION_DENIED") and self._renew(node, sent):
             raise UnavailableError(str(error))
         if not followed and not isinstance(error, RefusedError) and error.reason != "UPGRADING":
+            if "sealed" in error.metadata:
+                # It is no better than the successor's nodes, which were unreachable a moment ago.
+                node.avoided_until = monotonic() + _AVOID
             self._leave(node)
             if not error.reason and monotonic() - sent >= ATTEMPT + wait - 0.01:
                 node.close()

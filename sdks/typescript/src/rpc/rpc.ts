@@ -269,6 +269,9 @@ export class Rpc {
         if (refusal.reason === "WRONG_CLUSTER") {
           connection.close();
           routes.avoid(origin);
+        } else if ("sealed" in refusal.metadata) {
+          // It is no better than the successor's nodes, which were unreachable a moment ago.
+          routes.avoid(origin);
         } else if (NOT_SERVING.has(refusal.reason) && !routes.follow(route, hintOf(error, this.settings))) {
           routes.leave(origin);
         }

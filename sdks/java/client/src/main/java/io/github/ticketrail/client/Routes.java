@@ -300,7 +300,7 @@ final class Routes {
         }
     }
 
-    private void avoid(Node node) {
+    synchronized void avoid(Node node) {
         avoided.put(node.address, System.nanoTime() + AVOID);
         leave(node);
     }
