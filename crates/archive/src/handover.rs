@@ -16,6 +16,8 @@ use crate::{Archive, Catalog, Error};
 const FORMAT: u32 = 1;
 /// What the name of an announcement begins with.
 const AFTER: &str = "after-";
+/// An object whose identity tells this archive from its copies.
+const ORIGIN: &str = "seal/origin";
 /// How often a hand-over looks at the archive.
 const LOOK: Duration = Duration::from_millis(250);
 
@@ -64,15 +66,20 @@ fn name(seal: u64) -> String {
 impl Archive {
     /// Says that this archive decides the next seal after `index` in the log of the first Raft group.
     pub async fn announce_seal(&self, index: u64) -> Result<(), Error> {
-        self.store.claim(&format!("seal/{AFTER}{index}"), Bytes::new()).await.map(drop)
+        self.store.claim(ORIGIN, Bytes::from_static(b"1")).await?;
+        let gone = || Error::Store(format!("expected to read {}, but it is gone", self.store.url(ORIGIN)));
+        let here = self.store.identity(ORIGIN).await?.ok_or_else(gone)?;
+        self.store.claim(&format!("seal/{AFTER}{index}"), here.into()).await.map(drop)
     }
 
-    /// Whether the last record before this seal is an announcement, and not the outcome of an earlier seal.
+    /// Whether the last record before this seal is an announcement that was made here. A copy of the archive has it too.
     pub async fn decides_seal(&self, seal: u64) -> Result<bool, Error> {
         let names: Vec<String> = self.store.below("seal").list(None).try_collect().await?;
         let read = |name: &String| Some((name.trim_start_matches(AFTER).parse::<u64>().ok()?, name.starts_with(AFTER)));
         let last = names.iter().filter_map(read).filter(|(index, _)| *index < seal).max();
-        Ok(last.is_some_and(|(_, is_announcement)| is_announcement))
+        let Some((index, true)) = last else { return Ok(false) };
+        let made_in = self.store.get(&format!("seal/{AFTER}{index}")).await?;
+        Ok(made_in.zip(self.store.identity(ORIGIN).await?).is_some_and(|(made_in, here)| made_in == here))
     }
 
     /// Takes a seal for a standby, which may repeat this. Returns false if it was cancelled or is another archive's, and fails if

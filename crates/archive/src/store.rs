@@ -6,7 +6,7 @@ mod s3;
 mod upload;
 
 use std::fmt;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -202,6 +202,16 @@ impl Store {
 
     pub(crate) async fn exists(&self, name: &str) -> Result<bool, Error> {
         Ok(self.found(name, self.objects().head(&self.path(name)).await)?.is_some())
+    }
+
+    /// What tells an object from its copies, by whichever endpoint or mount it is reached.
+    pub(crate) async fn identity(&self, name: &str) -> Result<Option<String>, Error> {
+        let Some(found) = self.begin_get(name).await? else { return Ok(None) };
+        let Some(folder) = &self.folder else {
+            return Ok(Some(format!("{} {}", self.url(name), found.meta.last_modified.timestamp())));
+        };
+        let unread = |error| Error::Store(format!("expected to read {}, but {error}", self.url(name)));
+        Ok(Some(tokio::fs::metadata(folder.join(name)).await.map_err(unread)?.ino().to_string()))
     }
 
     /// The names of the objects below this folder that sort after `after`, in any order.

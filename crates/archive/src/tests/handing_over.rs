@@ -18,3 +18,18 @@ async fn the_first_to_decide_a_seal_wins_and_may_repeat_that() {
         assert!(!archive.take_seal(&seal(12, 12), "a").await.unwrap(), "it was announced in another archive");
     }
 }
+
+#[tokio::test]
+async fn a_copy_of_the_archive_decides_no_seal() {
+    let dir = tempfile::tempdir().unwrap();
+    let folder = Store::open(&crate::Location::Folder(dir.path().into()), crate::Credentials::Environment).unwrap();
+    for store in [World::new().store.clone(), folder] {
+        let (archive, copy) = (Archive::of(&store, ID), Archive::of(&store.below("copy"), ID));
+        archive.announce_seal(6).await.unwrap();
+        for name in ["seal/after-6", "seal/origin"] {
+            copy.store.claim(name, archive.store.get(name).await.unwrap().unwrap()).await.unwrap();
+            assert!(!copy.decides_seal(7).await.unwrap());
+        }
+        assert!(archive.decides_seal(7).await.unwrap());
+    }
+}
