@@ -153,7 +153,9 @@ impl Instance {
 
     /// Checks a step that an inbox has acked. Its undo may not go through that inbox.
     pub(crate) fn check_acked(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
-        if self.may_be_undone(txn, at)? && !self.is_known_undone() && !is_planted(Bug::AckUnchecked) {
+        // That inbox has spoken, so a check could only find the saga unproven.
+        let is_decided = self.is_known_undone() || self.record.proof.as_ref().is_some_and(|proof| proof.unproven);
+        if self.may_be_undone(txn, at)? && !is_decided && !is_planted(Bug::AckUnchecked) {
             let check = self.send_check(txn, at)?;
             self.record.proof.get_or_insert_default().checks.push(check);
         }
@@ -226,6 +228,13 @@ impl Instance {
             check.message.map_or(Ok(()), |place| message::abandon(txn, &place))?;
         }
         Ok(())
+    }
+
+    /// An operator waits no longer for the answers.
+    pub(crate) fn give_up_checks(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        self.withdraw_checks(txn)?;
+        self.end_deferrals(txn, None)?;
+        self.lack_proof(txn)
     }
 
     /// A step has ended, and no inbox has said so. A partner answers a repeated key with its old result, even after the undo.

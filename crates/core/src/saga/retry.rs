@@ -4,7 +4,7 @@ use crate::empty::Empty;
 use crate::fault::Error;
 use crate::feature::Feature;
 use crate::planted::{Bug, is_planted};
-use crate::query::{HaltCause, SagaEventKind};
+use crate::query::{HaltCause, MessageState, SagaEventKind};
 use crate::queue::reschedule;
 use crate::refs::SagaKey;
 use crate::rejection::{Rejection, SagaStepRef, StepObstacle};
@@ -19,7 +19,7 @@ use crate::state::Txn;
 /// once. Any other step refuses it (`SagaStepNotWaiting`). If the undo of the step is open, this is about the undo.
 ///
 /// A step that is stuck with the code `RESTORED` stands for its whole saga, which continues with a full deadline, unless the earlier
-/// cluster has undone it.
+/// cluster has undone it. If the check of a step is ready, all checks of its saga end without proof.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct RetryStep {
     /// The step's name.
@@ -58,6 +58,11 @@ pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &RetryStep) -> Result<
             if txn.header.has(Feature::SagaExpressions) {
                 saga.advance(txn)?;
             }
+        }
+        Some(Found::Waiting(found)) if found.status == MessageState::Ready && saga.record.check(at).is_some() => {
+            saga.note(txn, SagaEventKind::Retried, Some(at), Why::reason(&part.reason));
+            saga.give_up_checks(txn)?;
+            saga.advance(txn)?;
         }
         Some(Found::Waiting(found)) => {
             saga.note(txn, SagaEventKind::Retried, Some(at), Why::reason(&part.reason));

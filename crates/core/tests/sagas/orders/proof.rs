@@ -480,6 +480,17 @@ fn a_saga_that_has_taken_the_signal_of_its_pivot_does_not_compensate_unasked() -
     Ok(())
 }
 
+#[test]
+fn an_operator_can_continue_a_saga_whose_undos_nobody_serves() -> Done {
+    let mut world = restored(vec![reserve(), ship()])?;
+    retry(&mut world, "pay")?;
+    is_halted(&world, "reserve", HaltCause::Unproven)?;
+    retry(&mut world, "reserve")?;
+    inbox(&mut world, RESERVE, &acked(""))?;
+    shows(&world, Running, "", &[("ship", Live)]);
+    Ok(())
+}
+
 proptest! {
     #[test]
     fn the_invariants_hold_and_the_saga_ends_whatever_follows_a_restore(
