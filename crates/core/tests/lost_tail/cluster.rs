@@ -38,12 +38,15 @@ pub(super) struct Cluster {
     log: Vec<WriteSet>,
     /// What has happened, with the index of the last entry at that moment.
     pub(super) transcript: Vec<String>,
+    /// The first invariant that a restore has broken. The story goes on, to show what that does to the order.
+    breach: Option<String>,
 }
 
 impl Cluster {
     pub(super) fn new(definition: &SagaDefinition) -> Outcome<Self> {
         let (view, base, at) = (MemView::new(), MemView::new(), LogPosition { term: 1, index: 0 });
-        let mut cluster = Self { view, at, now_ms: MORNING, base, log: Vec::new(), transcript: Vec::new() };
+        let mut cluster =
+            Self { view, at, now_ms: MORNING, base, log: Vec::new(), transcript: Vec::new(), breach: None };
         cluster.must(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), ..InitCluster::default() }))?;
         cluster.must(Command::UseFormat(UseFormat::newest()))?;
         let queues = definition.steps.iter().flat_map(|step| [step.queue.as_str(), step.undo.as_str()]);
@@ -134,6 +137,7 @@ impl Cluster {
     }
 
     pub(super) fn check_records(&self) -> Outcome<()> {
+        self.breach.clone().map_or(Ok(()), Err)?;
         Ok(invariants::check_all(&self.view)?)
     }
 
@@ -178,7 +182,7 @@ impl Cluster {
         self.now_ms = now.0;
         self.take_base();
         self.tell(&format!("restored {outage_ms} ms later"));
-        self.check_records()?;
+        self.breach = self.check_records().err().map(|breach| breach.to_string());
         Ok(is_listed)
     }
 }

@@ -71,7 +71,7 @@ fn campaign(inboxes: Inboxes) -> Outcome<()> {
     let mut breaches = BTreeMap::<String, (u64, String)>::new();
     for seed in seeds()? {
         let mut story = Story::new(seed, inboxes)?;
-        let error = story.play().and_then(|()| story.judge(inboxes)).err();
+        let error = story.play().and_then(|()| story.judge(inboxes)).and_then(|()| story.cluster.check_records()).err();
         all.add(&story);
         if !story.has_asked_to_cancel && !story.has_later_faults {
             quiet.add(&story);
