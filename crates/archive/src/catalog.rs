@@ -76,6 +76,18 @@ impl Bases {
         }
         Ok(self)
     }
+
+    /// What is wrong with the damaged or unreadable bases that are newer than all complete ones.
+    fn unreplaced(&self) -> impl Iterator<Item = &String> {
+        let damaged = self.problems.iter().filter(|_| !self.has_newer);
+        let all = damaged.chain(self.unreadable.iter().map(|(name, text)| (name, text)));
+        all.filter(|(name, _)| self.is_newest(name)).map(|(_, text)| text)
+    }
+
+    /// A folder that is not named as a base does not count, since no base might ever sort after it.
+    fn is_newest(&self, name: &str) -> bool {
+        base::is_before(name, "30000101T000000Z") && self.complete.iter().all(|base| base.name.as_str() < name)
+    }
 }
 
 impl Archive {
@@ -178,7 +190,7 @@ impl Catalog {
     /// The damage that only a new base gets past.
     pub(crate) fn open_damage(&self) -> impl Iterator<Item = &String> {
         let is_open = |damage: &&Damage| self.bases().last().is_none_or(|base| damage.stops(base).is_some());
-        self.damage.iter().filter(is_open).map(|damage| &damage.text)
+        self.damage.iter().filter(is_open).map(|damage| &damage.text).chain(self.bases.unreplaced())
     }
 
     /// The complete bases, the oldest first.

@@ -48,11 +48,17 @@ impl Error {
         matches!(self, Self::Store(_) | Self::Denied(_))
     }
 
-    /// Whether waiting may end this error of the store. Credentials are renewed, but a wrong bucket stays wrong.
+    /// Whether waiting may end this error of the store. Credentials are renewed, but a wrong bucket or region stays wrong.
     pub(crate) fn may_pass(&self) -> bool {
         let text = self.to_string();
-        self.is_of_store()
-            && !["NoSuchBucket", "InvalidBucketName", "NotImplemented"].iter().any(|code| text.contains(code))
+        let lasting = [
+            "NoSuchBucket",
+            "InvalidBucketName",
+            "NotImplemented",
+            "AuthorizationHeaderMalformed",
+            "redirect without LOCATION",
+        ];
+        self.is_of_store() && !lasting.iter().any(|code| text.contains(code))
     }
 
     /// Whether a chain cannot be replayed beyond this, however often it is tried.

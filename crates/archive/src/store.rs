@@ -80,7 +80,8 @@ impl Store {
 
     /// Whether the error of a read may be about that object alone, unlike throttling or a connection that fails.
     pub(crate) fn may_concern_one_object(&self, error: &Error) -> bool {
-        let signs = ["500 Internal", "403 Forbidden", "end of file before message length"];
+        // MinIO answers 503 for a damaged object. Only its message tells that from throttling.
+        let signs = ["500 Internal", "403 Forbidden", "end of file before message length", "requested is unreadable"];
         error.is_of_store() && (self.folder.is_some() || signs.iter().any(|sign| error.to_string().contains(sign)))
     }
 
@@ -333,6 +334,16 @@ mod tests {
             let source = format!("400 Bad Request: <Error><Code>{code}</Code></Error>").into();
             let error = store.failed("write", "a")(object_store::Error::Generic { store: "S3", source });
             assert_eq!((store.is_outage(&error), error.may_pass()), (is_outage, true), "{code}");
+        }
+    }
+
+    #[test]
+    fn an_object_that_minio_cannot_read_is_told_from_throttling() {
+        let store = Store::over(Arc::new(object_store::memory::InMemory::new()));
+        for (said, is_one) in [("Resource requested is unreadable", true), ("Please reduce your request rate", false)] {
+            let source = format!("503 Service Unavailable: <Error><Message>{said}</Message></Error>").into();
+            let error = store.failed("read", "a")(object_store::Error::Generic { store: "S3", source });
+            assert_eq!(store.may_concern_one_object(&error), is_one, "{said}");
         }
     }
 

@@ -107,7 +107,7 @@ impl<S: Source> Archiver<'_, S> {
         let name = format!("{}-{}", base::stamp(self.seen.lock().time_ms), text::unique());
         let store = self.archive.bases().below(&name);
         // The store is asked first: while it is down, no node makes a checkpoint in vain.
-        backup::claim(&store).await?;
+        backup::claim(&store.patient()).await?;
         let base = match self.upload_base(name, &store).await {
             Ok(base) => base,
             Err(error) => {

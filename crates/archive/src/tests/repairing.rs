@@ -186,3 +186,23 @@ async fn a_damaged_base_is_a_current_problem_only_if_none_is_newer() {
         assert_eq!((catalog.problems().len(), catalog.current_problems().len()), counts);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_newest_base_is_replaced_even_if_the_one_before_it_is_recent() {
+    for is_unreadable in [true, false] {
+        let world = World::new();
+        world.archived(world.work(2)).await;
+        let path = object(&begun(&world).await.take_base_now().await.unwrap(), "BASE.json");
+        let story = async {
+            match is_unreadable {
+                true => world.objects.faults().unreadable = Some(path.to_string()),
+                false => world.damage(&path).await,
+            }
+            world.work(40).await;
+        };
+        world.archived(story).await;
+        assert_eq!(world.cluster.facts().backups, 3);
+        assert_eq!(world.catalog().await.current_problems(), [""; 0]);
+        assert_eq!(world.restore(None).await.unwrap().0, world.cluster.states());
+    }
+}
