@@ -15,6 +15,8 @@ const NAME: &str = "PROMOTED";
 const FORMAT: u32 = 1;
 /// How often the chains are looked at during the watch.
 const LOOK: Duration = Duration::from_millis(500);
+/// How often the watch tries a write.
+const PROBE: Duration = Duration::from_secs(3);
 /// The most that one look counts towards the watch. A store that stalls silences a live archiver too.
 const LONGEST_LOOK: Duration = Duration::from_secs(2);
 
@@ -56,7 +58,7 @@ pub struct Options {
     pub accept_loss: bool,
     /// Whether a replica that has a state may be promoted while the store keeps failing.
     pub without_store: bool,
-    /// Whether that holds even if it knows of chunks that it has not read, or the store has no such archive.
+    /// Whether that holds even if it knows of chunks that it has not read, or it has followed another URL.
     pub accept_unread: bool,
 }
 
@@ -77,9 +79,9 @@ impl Options {
         }
     }
 
-    /// Whether the promotion goes on after this error. An archive that is not there may be a mistyped URL.
+    /// Whether the promotion goes on after this error.
     fn does_without(&self, error: &Error) -> bool {
-        self.without_store && (error.is_of_store() || self.accept_unread && matches!(error, Error::NotFound(_)))
+        self.without_store && (error.is_of_store() || matches!(error, Error::NotFound(_)))
     }
 }
 
@@ -91,21 +93,30 @@ impl Archive {
 
     /// A wrong URL or an unmounted folder must not pass for an archive that has ended.
     async fn require_objects(&self) -> Result<(), Error> {
-        if self.store.folders().await?.is_empty() {
+        let folders = match self.store.folders().await {
+            Err(error) if !error.may_pass() => return Err(Error::NotFound(error.to_string())),
+            listed => listed?,
+        };
+        if folders.is_empty() {
             return Err(Error::NotFound(format!("expected the standby's archive in {self}, but there is none")));
         }
         Ok(())
     }
 
-    /// Fails if a chain grows within `time`.
-    async fn watch(&self, time: Duration) -> Result<(), Error> {
+    /// Fails if a chain grows within `time`. With `probes`, also if the store takes no writes, so that none could grow.
+    async fn watch(&self, time: Duration, probes: bool) -> Result<(), Error> {
         let mut before = BTreeMap::new();
         for group in self.groups().await? {
             before.extend(self.chain(group).last_number(None).await?.map(|number| (group, number)));
         }
         let mut every = ticks(LOOK);
         let (mut last, mut watched) = (every.tick().await, Duration::ZERO);
+        let mut next_probe = Duration::ZERO;
         loop {
+            if probes && watched >= next_probe {
+                Box::pin(self.store.require_writes()).await?;
+                next_probe = watched + PROBE;
+            }
             let now = every.tick().await;
             watched += LONGEST_LOOK.min(now - last);
             last = now;
@@ -160,11 +171,18 @@ pub async fn promote(
             Ok(progress)
         }
         Err(error) if options.does_without(&error) && (options.accept_unread || replay.progress().unread() == 0) => {
+            // A mistyped URL must not pass for a store that is lost.
+            if let Some(url) = replay.progress().url.as_ref().filter(|url| **url != archive.store.to_string())
+                && !options.accept_unread
+                && !matches!(error, Error::Store(_))
+            {
+                return Err(Error::NotFound(format!("{error}; the standby has followed {url}")));
+            }
             check(replay.progress())?;
             // A store that refuses some objects can still show that the cluster runs.
             if must_watch
                 && error.is_of_store()
-                && let Err(growing @ Error::Conflict(_)) = archive.watch(options.watch).await
+                && let Err(growing @ Error::Conflict(_)) = archive.watch(options.watch, false).await
             {
                 return Err(growing);
             }
@@ -262,8 +280,14 @@ impl Promoter<'_> {
             };
             found.map_or(Ok(()), |found| Err(rival(archive, &found, "--ignore-successor")))?;
         }
-        let promotion = patience.retry(async || archive.promotion().await).await?;
-        promotion.map_or(Ok(false), |promotion| require_own(&promotion, archive, options, &patience.monitor))
+        let promotion = patience.retry(async || archive.promotion().await).await;
+        if promotion.is_err()
+            && !options.ignore_promotion
+            && let Some(successor) = Box::pin(archive.successor_on_record(except)).await
+        {
+            return Err(rival(archive, &successor.to_string(), "--ignore-promotion"));
+        }
+        promotion?.map_or(Ok(false), |promotion| require_own(&promotion, archive, options, &patience.monitor))
     }
 
     /// Replays all that there is, and makes sure that no more will come.
@@ -307,7 +331,7 @@ impl Promoter<'_> {
         if !is_claimed && !options.ignore_running {
             patience.monitor.log(&format!("watches the archive for {}", humantime::format_duration(options.watch)));
             // A store that fails silences a live archiver too, so the watch then begins anew.
-            patience.retry(async || archive.watch(options.watch).await).await?;
+            patience.retry(async || archive.watch(options.watch, true).await).await?;
             obstacle = replay.catch_up().await?;
         }
         self.refuse_rivals(None).await?;

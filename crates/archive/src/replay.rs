@@ -77,6 +77,8 @@ pub struct Progress {
     /// For each Raft group, the highest number that a listing has shown.
     #[serde(default)]
     listed: BTreeMap<u32, u64>,
+    /// The URL of the archive that it has last read from. Version 0.3.0 did not keep it.
+    pub(crate) url: Option<String>,
     /// Why it has ended. `None`: it goes on, or version 0.3.0 has ended it.
     pub end: Option<End>,
     /// Whether the archive is known to hold a record of a promotion.
@@ -186,6 +188,9 @@ impl<'a, R: Replica> Replay<'a, R> {
             // The first group may have added one just now.
             let groups = self.replica.groups()?;
             let reached = groups.iter().map(|group| self.reached(*group)).min().unwrap_or(0);
+            if reached > self.progress.until_ms {
+                self.progress.url = Some(self.archive.store.to_string());
+            }
             self.progress.until_ms = until_ms.map_or(reached, |until_ms| until_ms.min(reached));
             // A chain that was begun anew after a loss has a time, but lacks the entries before it.
             let has_entries = result.is_ok() || self.replica.applied(group)?.is_some();

@@ -22,6 +22,8 @@ pub use crate::source::{Page, Source};
 pub struct Faults {
     /// Whether each request fails.
     pub is_down: bool,
+    /// Whether a listing of folders finds no bucket.
+    pub lacks_bucket: bool,
     /// Whether it takes no base's files, as a store that is nearly full.
     pub refuses_bases: bool,
     /// Whether it reports a conflict for each manifest without storing it, as S3 may while another write is under way.
@@ -32,6 +34,8 @@ pub struct Faults {
     pub hides_objects: bool,
     /// Whether it deletes nothing.
     pub refuses_deletes: bool,
+    /// Whether it takes no writes, but serves reads.
+    pub refuses_writes: bool,
     /// Whether it lets an object be created twice.
     pub ignores_conditions: bool,
     /// Draws delays, failed requests and lost replies.
@@ -105,6 +109,9 @@ impl std::fmt::Display for Faulty {
 impl ObjectStore for Faulty {
     async fn put_opts(&self, path: &Path, payload: PutPayload, mut options: PutOptions) -> Result<PutResult> {
         self.travel().await?;
+        if self.faults.lock().refuses_writes {
+            return Err(failure("503 SlowDown"));
+        }
         if self.faults.lock().refuses_bases && path.as_ref().contains("/state/") {
             return Err(failure("the quota is used up"));
         }
@@ -150,6 +157,9 @@ impl ObjectStore for Faulty {
 
     async fn list_with_delimiter(&self, prefix: Option<&Path>) -> Result<ListResult> {
         self.travel().await?;
+        if self.faults.lock().lacks_bucket {
+            return Err(failure("404 Not Found: NoSuchBucket"));
+        }
         self.objects.list_with_delimiter(prefix).await
     }
 

@@ -129,6 +129,14 @@ impl Store {
         Ok(())
     }
 
+    /// Fails while the store takes no writes. Without the permission to delete, this leaves a small object.
+    pub(crate) async fn require_writes(&self) -> Result<(), Error> {
+        let name = format!("probe-{}", text::unique());
+        self.create(&name, Bytes::from_static(b"1")).await?;
+        let _ = self.delete(&name).await;
+        Ok(())
+    }
+
     /// Creates an object. `false`: the name is taken, perhaps by an attempt of this call whose reply was lost; or S3 has answered 409,
     /// because another write of it was under way.
     pub(crate) async fn create(&self, name: &str, bytes: Bytes) -> Result<bool, Error> {

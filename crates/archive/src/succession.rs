@@ -64,6 +64,15 @@ impl Archive {
         self.store.below(FOLDER).list(None).try_collect().await
     }
 
+    /// Whether a record or its generation shows that this cluster came before another.
+    pub(crate) async fn precedes(&self, other: &Self) -> Result<bool, Error> {
+        if self.recorded_successors().await?.iter().any(|id| id == other.cluster_id()) {
+            return Ok(true);
+        }
+        let (until_ms, generation) = time_and_generation(self.tip(1).await?);
+        Ok(until_ms > 0 && generation < time_and_generation(other.tip(1).await?).1)
+    }
+
     /// For a search that has failed: a successor other than `except` that one listing of this archive shows.
     pub(crate) async fn successor_on_record(&self, except: Option<&str>) -> Option<Successor> {
         let id = self.recorded_successors().await.ok()?.into_iter().find(|id| Some(id.as_str()) != except)?;

@@ -93,6 +93,7 @@ pub(super) async fn install(
         base_until_ms: base.until_ms,
         cursors: cursors.collect(),
         listed,
+        url: Some(archive.store.to_string()),
         end: None,
         is_recorded: false,
     };

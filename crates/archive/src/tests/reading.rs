@@ -82,7 +82,8 @@ async fn a_stopped_standby_is_promoted_without_its_store_with_all_that_it_had_re
     let (world, mut replica, monitor) = (World::new(), Model::default(), Watched::new().monitor);
     standby::run_until(&world.store, None, &mut replica, &monitor, world.archived(world.work(20))).await.unwrap();
     assert_eq!(replica.progress().map(|saved| saved.until_ms), world.catalog().await.until_ms());
-    says(&World::new().promote_with(&mut replica, &options(true)).await.unwrap_err(), &["there is none"]);
+    let mistyped = World { store: world.store.below("typo"), ..World::new() };
+    says(&mistyped.promote_with(&mut replica, &options(true)).await.unwrap_err(), &["there is none"]);
     world.objects.faults().is_down = true;
     assert!(!world.promote_with(&mut replica, &options(true)).await.unwrap().is_recorded);
     world.objects.faults().is_down = false;
@@ -90,6 +91,20 @@ async fn a_stopped_standby_is_promoted_without_its_store_with_all_that_it_had_re
     assert_eq!(world.archive().promotion().await.unwrap().unwrap().standby_id, "a");
     world.archive().record_successor(OTHER).await.unwrap();
     says(&world.promote_with(&mut replica, &options(false)).await.unwrap_err(), &["a copy of", OTHER]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn force_passes_a_bucket_that_is_gone_but_no_mistyped_one() {
+    let (world, mut replica, mut options) = (World::new(), Model::default(), options(true));
+    let monitor = Watched::new().monitor;
+    standby::run_until(&world.store, None, &mut replica, &monitor, world.archived(world.work(2))).await.unwrap();
+    world.objects.faults().lacks_bucket = true;
+    assert_eq!(cause(world.promote_with(&mut replica, &options).await), Cause::Store);
+    let mistyped = Archive::of(&world.store.below("typo"), ID);
+    let refused = promotion::promote(&mistyped, &mut replica, &options, |_| Ok(()), &monitor).await;
+    says(&refused.unwrap_err(), &["NoSuchBucket", "has followed"]);
+    options.accept_unread = true;
+    assert_eq!(cause(promotion::promote(&mistyped, &mut replica, &options, |_| Ok(()), &monitor).await), Cause::Store);
 }
 
 #[tokio::test(start_paused = true)]
@@ -160,6 +175,22 @@ async fn a_successor_is_named_even_under_force_and_an_unrelated_cluster_is_none(
             async |own| promotion::refuse_other_successors(&archive, own, &options, &monitor).await.is_err();
         assert_eq!([has_rival("new").await, has_rival(OTHER).await], [is_successor, false], "{case}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_cluster_that_answers_again_does_not_succeed_its_successor() {
+    let world = World::new();
+    world.archived(world.work(2)).await;
+    world.archive().record_successor(OTHER).await.unwrap();
+    world.cluster.facts().id = OTHER.into();
+    let story = async {
+        world.cluster.facts().id = ID.into();
+        world.work(3).await;
+    };
+    world.archived(story).await;
+    world.archiver.has_said("another cluster answers");
+    let refusal = world.promote_with(&mut Model::default(), &options(true)).await.unwrap_err();
+    says(&refusal, &[OTHER, "has taken its place"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -293,6 +324,19 @@ async fn the_404_of_a_proxy_hides_no_growth_from_the_watch() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_watch_waits_until_the_store_takes_writes() {
+    let (world, mut replica, options) = (World::new(), Model::default(), options(false));
+    let outage = async {
+        world.objects.faults().refuses_writes = true;
+        world.work(30).await;
+        world.objects.faults().refuses_writes = false;
+    };
+    let story = Box::pin(futures::future::join(outage, world.promote_with(&mut replica, &options)));
+    says(&world.archived(story).await.1.unwrap_err(), &["still growing"]);
+    assert_eq!(world.archive().promotion().await.unwrap(), None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_unreadable_archive_hides_no_recorded_successor() {
     let world = World::new();
     world.archived(world.work(2)).await;
@@ -330,6 +374,18 @@ async fn doing_without_the_store_does_not_waive_the_watch() {
         world.objects.faults().is_down = true;
         assert_eq!(cause(world.promote_with(&mut replica, &options).await), Cause::Store, "{object}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn doing_without_the_store_does_not_pass_a_promotion_that_a_listing_shows() {
+    let (world, mut replica, mut options) = (World::new(), Model::default(), options(false));
+    world.standby(&mut replica, &Watched::new(), world.archived(world.work(2))).await;
+    world.archive().record_successor(OTHER).await.unwrap();
+    world.objects.faults().unreadable = Some("PROMOTED".into());
+    options.without_store = true;
+    says(&world.promote_with(&mut replica, &options).await.unwrap_err(), &[OTHER, "--ignore-promotion"]);
+    options.ignore_promotion = true;
+    assert_eq!(cause(world.promote_with(&mut replica, &options).await), Cause::Store);
 }
 
 #[tokio::test(start_paused = true)]
