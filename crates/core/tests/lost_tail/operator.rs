@@ -44,7 +44,8 @@ impl Story {
     /// A saga that cannot know how a step ended in a lost cluster may take the other branch. The
     /// runbook has the person who vouched for such an order look at it again.
     pub(super) fn correct_payments(&mut self) {
-        let may_differ = self.lacks_inbox(PAYMENTS[0]) || self.has_branches();
+        let may_be_unanswered = self.has_later_faults && self.shop.has_seen(PAYMENTS[0]);
+        let may_differ = self.lacks_inbox(PAYMENTS[0]) || may_be_unanswered || self.has_branches();
         let looks_again = may_differ && self.lookups.contains(&HaltCause::Unproven);
         self.is_corrected = looks_again && self.has_shipped() && self.payments() != 1;
     }
