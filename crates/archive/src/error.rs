@@ -51,14 +51,14 @@ impl Error {
     /// Whether waiting may end this error of the store. Credentials are renewed, but a wrong bucket or region stays wrong.
     pub(crate) fn may_pass(&self) -> bool {
         let text = self.to_string();
-        let lasting = [
-            "NoSuchBucket",
-            "InvalidBucketName",
-            "NotImplemented",
-            "AuthorizationHeaderMalformed",
-            "redirect without LOCATION",
-        ];
-        self.is_of_store() && !lasting.iter().any(|code| text.contains(code))
+        let lasting = ["NoSuchBucket", "InvalidBucketName", "NotImplemented"];
+        self.is_of_store() && !self.is_of_region() && !lasting.iter().any(|code| text.contains(code))
+    }
+
+    /// Whether the store says that the bucket is in another region.
+    pub(crate) fn is_of_region(&self) -> bool {
+        let text = self.to_string();
+        text.contains("AuthorizationHeaderMalformed") || text.contains("redirect without LOCATION")
     }
 
     /// Whether a chain cannot be replayed beyond this, however often it is tried.

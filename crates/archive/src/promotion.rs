@@ -81,7 +81,9 @@ impl Options {
 
     /// Whether the promotion goes on after this error.
     fn does_without(&self, error: &Error) -> bool {
-        self.without_store && (error.is_of_store() || matches!(error, Error::NotFound(_)))
+        self.without_store
+            && (error.is_of_store() || matches!(error, Error::NotFound(_)))
+            && (self.accept_unread || !error.is_of_region())
     }
 }
 
@@ -163,6 +165,10 @@ pub async fn promote(
     let must_watch = !matches!(is_claimed, Ok(true)) && !options.ignore_running;
     let ended = async { promoter.reach_end(&mut replay, is_claimed?, &check).await }.await;
     replay.save()?;
+    if must_watch && options.without_store && ended.as_ref().is_err_and(Error::is_of_store) {
+        let hasty = Promoter { archive, options, patience: Patience::new(Duration::ZERO, monitor) };
+        Box::pin(hasty.look_again(&mut replay)).await?;
+    }
     match ended {
         Ok(end) => {
             let mut progress = replay.progress().ended(end);
@@ -172,20 +178,13 @@ pub async fn promote(
         }
         Err(error) if options.does_without(&error) && (options.accept_unread || replay.progress().unread() == 0) => {
             // A mistyped URL must not pass for a store that is lost.
-            if let Some(url) = replay.progress().url.as_ref().filter(|url| **url != archive.store.to_string())
+            if let Some(url) = replay.progress().url.as_ref().filter(|url| **url != archive.store.full_url())
                 && !options.accept_unread
                 && !matches!(error, Error::Store(_))
             {
                 return Err(Error::NotFound(format!("{error}; the standby has followed {url}")));
             }
             check(replay.progress())?;
-            // A store that refuses some objects can still show that the cluster runs.
-            if must_watch
-                && error.is_of_store()
-                && let Err(growing @ Error::Conflict(_)) = archive.watch(options.watch, false).await
-            {
-                return Err(growing);
-            }
             monitor.log(&format!("warning: promotes without the store: {error}"));
             monitor.log("warning: the archive may hold later work, and the old cluster or a successor may be running");
             let detail = "the last chunk that was read before the store failed; the archive may hold more";
@@ -281,13 +280,34 @@ impl Promoter<'_> {
             found.map_or(Ok(()), |found| Err(rival(archive, &found, "--ignore-successor")))?;
         }
         let promotion = patience.retry(async || archive.promotion().await).await;
-        if promotion.is_err()
-            && !options.ignore_promotion
-            && let Some(successor) = Box::pin(archive.successor_on_record(except)).await
-        {
-            return Err(rival(archive, &successor.to_string(), "--ignore-promotion"));
+        if promotion.is_err() && !options.ignore_promotion {
+            if let Some(successor) = Box::pin(archive.successor_on_record(except)).await {
+                return Err(rival(archive, &successor.to_string(), "--ignore-promotion"));
+            }
+            // Version 0.3.0 records no successor.
+            if except.is_none() && Box::pin(archive.store.is_listed(NAME)).await.unwrap_or(false) {
+                return Err(rival(archive, "the store lists a promotion that it cannot read", "--ignore-promotion"));
+            }
         }
         promotion?.map_or(Ok(false), |promotion| require_own(&promotion, archive, options, &patience.monitor))
+    }
+
+    /// A store that refuses some requests can still show that the cluster runs, and what has happened during the wait.
+    async fn look_again(&self, replay: &mut Replay<'_, impl Replica>) -> Result<(), Error> {
+        match self.archive.watch(self.options.watch, false).await {
+            Ok(()) => {}
+            Err(growing @ Error::Conflict(_)) => return Err(growing),
+            Err(_) => return Ok(()),
+        }
+        replay.patience = self.patience.clone();
+        if let Err(error @ Error::Disk(_)) = replay.catch_up().await {
+            return Err(error);
+        }
+        replay.save()?;
+        if let Err(found @ Error::Conflict(_)) = self.refuse_rivals(None).await {
+            return Err(found);
+        }
+        Ok(())
     }
 
     /// Replays all that there is, and makes sure that no more will come.
@@ -336,5 +356,19 @@ impl Promoter<'_> {
         }
         self.refuse_rivals(None).await?;
         replay.end_at(obstacle, options.accept_loss)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn force_does_not_take_a_wrong_region_for_a_lost_store() {
+        let mut options = Options::new("a".into(), 0, LOOK, true);
+        let error = Error::NotFound("400 Bad Request: AuthorizationHeaderMalformed".into());
+        assert!(!options.does_without(&error));
+        options.accept_unread = true;
+        assert!(options.does_without(&error));
     }
 }

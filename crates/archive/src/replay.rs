@@ -189,7 +189,7 @@ impl<'a, R: Replica> Replay<'a, R> {
             let groups = self.replica.groups()?;
             let reached = groups.iter().map(|group| self.reached(*group)).min().unwrap_or(0);
             if reached > self.progress.until_ms {
-                self.progress.url = Some(self.archive.store.to_string());
+                self.progress.url = Some(self.archive.store.full_url());
             }
             self.progress.until_ms = until_ms.map_or(reached, |until_ms| until_ms.min(reached));
             // A chain that was begun anew after a loss has a time, but lacks the entries before it.

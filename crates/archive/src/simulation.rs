@@ -36,6 +36,8 @@ pub struct Faults {
     pub refuses_deletes: bool,
     /// Whether it takes no writes, but serves reads.
     pub refuses_writes: bool,
+    /// Whether it refuses the probes of a promotion, as for keys that may only read.
+    pub refuses_probes: bool,
     /// Whether it lets an object be created twice.
     pub ignores_conditions: bool,
     /// Draws delays, failed requests and lost replies.
@@ -111,6 +113,9 @@ impl ObjectStore for Faulty {
         self.travel().await?;
         if self.faults.lock().refuses_writes {
             return Err(failure("503 SlowDown"));
+        }
+        if self.faults.lock().refuses_probes && path.parts_count() > 2 && path.as_ref().contains("/probe-") {
+            return Err(failure("403 Forbidden"));
         }
         if self.faults.lock().refuses_bases && path.as_ref().contains("/state/") {
             return Err(failure("the quota is used up"));

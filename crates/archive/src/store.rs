@@ -94,6 +94,12 @@ impl Store {
         if name.is_empty() { self.shown.clone() } else { format!("{}/{name}", self.shown) }
     }
 
+    /// A URL that means the same in any working directory. Links stay as they are, since their targets may be lost.
+    pub(crate) fn full_url(&self) -> String {
+        let path = self.folder.as_ref().and_then(|_| std::path::absolute(&self.shown).ok());
+        path.map_or_else(|| self.shown.clone(), |path| path.display().to_string())
+    }
+
     fn failed(&self, action: &str, name: &str) -> impl Fn(object_store::Error) -> Error + use<> {
         let expected = format!("expected to {action} {}", self.url(name));
         move |error| {
@@ -184,7 +190,7 @@ impl Store {
     }
 
     /// Whether a bucket lists this object. Its listings are sorted.
-    async fn is_listed(&self, name: &str) -> Result<bool, Error> {
+    pub(crate) async fn is_listed(&self, name: &str) -> Result<bool, Error> {
         let mut names = self.list(name.get(..name.len().saturating_sub(1)));
         while let Some(found) = names.try_next().await? {
             if found.as_str() >= name {
@@ -353,6 +359,12 @@ mod tests {
             let error = store.failed("read", "a")(object_store::Error::Generic { store: "S3", source });
             assert_eq!(store.may_concern_one_object(&error), is_one, "{said}");
         }
+    }
+
+    #[test]
+    fn the_full_url_of_a_relative_path_has_the_working_directory() {
+        let store = Store::open(&Location::Folder("./archive".into()), Credentials::Environment).unwrap();
+        assert_eq!(store.below("a").full_url(), format!("{}/archive/a", std::env::current_dir().unwrap().display()));
     }
 
     #[test]

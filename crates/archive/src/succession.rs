@@ -94,12 +94,20 @@ impl Archive {
         let (own_ms, own_generation) = time_and_generation(self.tip(1).await?);
         let (own_first, own_line) = ancestry(&predecessors, self.cluster_id());
         let (mut found, mut failure) = (Vec::new(), None);
-        for id in all.iter().filter(|id| !own_line.contains(id.as_str())) {
+        // Records that form a circle do not show which cluster came first.
+        let is_circle = predecessors.contains_key(own_first);
+        for id in &all {
+            let is_later = is_circle
+                && own_line.contains(id.as_str())
+                && time_and_generation(Box::pin(Self::of(&self.root, id).tip(1)).await?).1 > own_generation;
+            if own_line.contains(id.as_str()) && !is_later {
+                continue;
+            }
             let (first, line) = ancestry(&predecessors, id);
             if except.is_some_and(|except| line.contains(except)) {
                 continue;
             }
-            let is_recorded = first == own_first;
+            let is_recorded = own_line.contains(first);
             let look = async {
                 let (until_ms, _) = time_and_generation(Self::of(&self.root, id).chain(1).tip().await?);
                 let is_outlived = (1..own_ms.saturating_sub(SKEW_MS)).contains(&until_ms);

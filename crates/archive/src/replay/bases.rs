@@ -93,7 +93,7 @@ pub(super) async fn install(
         base_until_ms: base.until_ms,
         cursors: cursors.collect(),
         listed,
-        url: Some(archive.store.to_string()),
+        url: Some(archive.store.full_url()),
         end: None,
         is_recorded: false,
     };

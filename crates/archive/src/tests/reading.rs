@@ -194,6 +194,18 @@ async fn an_old_cluster_that_answers_again_does_not_succeed_its_successor() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn records_that_form_a_circle_hide_no_later_generation() {
+    let world = World::new();
+    world.archived(world.work(2)).await;
+    world.add_cluster(OTHER, RECOVERY_STEP + 5, world.cluster.now_ms()).await;
+    let other = Archive::of(&world.store, OTHER);
+    world.archive().record_successor(OTHER).await.unwrap();
+    other.record_successor(ID).await.unwrap();
+    says(&world.promote_with(&mut Model::default(), &options(true)).await.unwrap_err(), &[OTHER]);
+    assert!(other.successor(None).await.unwrap().is_none());
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_a_seal_in_all_groups_that_is_not_cancelled_spares_the_watch() {
     let world = World::new();
     world.cluster.add_group();
@@ -337,6 +349,26 @@ async fn the_watch_waits_until_the_store_takes_writes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_promotion_that_may_not_write_sees_what_has_happened_during_its_wait() {
+    for has_rival in [false, true] {
+        let (world, mut replica, mut options) = (World::new(), Model::default(), options(false));
+        world.archived(world.work(2)).await;
+        options.without_store = true;
+        world.objects.faults().refuses_probes = true;
+        let meanwhile = async {
+            world.archived(world.work(5)).await;
+            if has_rival {
+                let other = promotion::Options::new("b".into(), 0, SECOND, false);
+                promotion::record(&world.archive(), &other, &Watched::new().monitor).await.unwrap();
+            }
+        };
+        let (ended, ()) = Box::pin(futures::future::join(world.promote_with(&mut replica, &options), meanwhile)).await;
+        assert_eq!(ended.err().inspect(|error| says(error, &["another data directory"])).is_some(), has_rival);
+        assert_eq!(replica.states(), world.cluster.states());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_unreadable_archive_hides_no_recorded_successor() {
     let world = World::new();
     world.archived(world.work(2)).await;
@@ -386,6 +418,16 @@ async fn doing_without_the_store_does_not_pass_a_promotion_that_a_listing_shows(
     says(&world.promote_with(&mut replica, &options).await.unwrap_err(), &[OTHER, "--ignore-promotion"]);
     options.ignore_promotion = true;
     assert_eq!(cause(world.promote_with(&mut replica, &options).await), Cause::Store);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unreadable_promotion_counts_without_a_recorded_successor() {
+    let (world, mut replica, mut options) = (World::new(), Model::default(), options(false));
+    world.standby(&mut replica, &Watched::new(), world.archived(world.work(2))).await;
+    promotion::record(&world.archive(), &options, &Watched::new().monitor).await.unwrap();
+    world.objects.faults().unreadable = Some("PROMOTED".into());
+    (options.standby_id, options.without_store) = ("b".into(), true);
+    says(&world.promote_with(&mut replica, &options).await.unwrap_err(), &["lists a promotion"]);
 }
 
 #[tokio::test(start_paused = true)]
