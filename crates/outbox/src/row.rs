@@ -172,6 +172,11 @@ impl Row {
             };
             return Ok(Self { key, to, aggregate, bytes, flaw: flaw.or(wrong), content });
         }
+        // Sending so much in vain would delay the renewal of the relay's lease.
+        let field_bytes: usize = tags.iter().chain(&headers).map(|(name, value)| name.len() + value.len()).sum();
+        if field_bytes > LARGEST {
+            flaw = Some(format!("tags and headers: expected at most {LARGEST} bytes, but got {field_bytes}"));
+        }
         headers.insert(EVENT_ID.to_owned(), uuid(event_id));
         add_row_header(&mut headers, &uuid(event_id), topic.as_deref().or(queue.as_deref()).unwrap_or_default());
         let (priority, available_at): (Option<i16>, Option<SystemTime>) = (row.try_get(10)?, row.try_get(11)?);
