@@ -316,4 +316,7 @@ func TestSealedNodesAreNotPreferredToOneThatWasDown(t *testing.T) {
 	if _, err := client.Send(t.Context(), "q", Message{Body: 1}); err != nil {
 		t.Fatal(err)
 	}
+	if !client.routes.nodes[0].avoidedUntil.IsZero() {
+		t.Fatal("expected a sealed node to keep its turn, since a cancel may follow, but it is avoided")
+	}
 }

@@ -197,7 +197,7 @@ type nodeHealth int
 const (
 	nodeFine     nodeHealth = iota // or nothing was found out
 	nodeDoubtful                   // it cannot serve now, or its connection broke
-	nodeSealed                     // it is no better than its successor, which was unreachable a moment ago
+	nodeSealed                     // its successor was unreachable a moment ago, and may serve now
 	nodeDown                       // it is unreachable, silent, or of another cluster
 )
 
@@ -208,14 +208,17 @@ func (r *routes) end(a *attempt, health nodeHealth, reply metadata.MD) {
 	a.late.Stop()
 	a.liveness.Stop()
 	delete(a.node.attempts, a)
+	if health == nodeSealed {
+		for _, n := range r.nodes {
+			n.avoidedUntil = time.Time{}
+		}
+	}
 	// A late answer of a node that the client has left may name a former leader.
 	if r.current == a.node && (health == nodeDown || !r.follow(a.node, hintIn(reply)) && health != nodeFine) {
 		r.rotate()
 	}
-	if health == nodeSealed || health == nodeDown {
-		a.node.avoidedUntil = time.Now().Add(avoidFor)
-	}
 	if health == nodeDown {
+		a.node.avoidedUntil = time.Now().Add(avoidFor)
 		r.leave(a.node)
 		a.node.drop()
 	}

@@ -281,8 +281,9 @@ class Routes:
             raise UnavailableError(str(error))
         if not followed and not isinstance(error, RefusedError) and error.reason != "UPGRADING":
             if "sealed" in error.metadata:
-                # It is no better than the successor's nodes, which were unreachable a moment ago.
-                node.avoided_until = monotonic() + _AVOID
+                # The successor's nodes were unreachable a moment ago, and may serve now.
+                for other in self._nodes.values():
+                    other.avoided_until = 0
             self._leave(node)
             if not error.reason and monotonic() - sent >= ATTEMPT + wait - 0.01:
                 node.close()

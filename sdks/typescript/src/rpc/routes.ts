@@ -99,6 +99,11 @@ export class Routes {
     this.leave(origin);
   }
 
+  /** A node is sealed. The successor's nodes were unreachable a moment ago, and may serve now. */
+  avoidNone(): void {
+    this.#avoidedUntil.clear();
+  }
+
   close(): void {
     for (const { connection } of this.#routes.values()) connection.close();
     for (const connection of this.#probing.values()) connection.destroy("the client was closed");

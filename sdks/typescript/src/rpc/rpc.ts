@@ -21,7 +21,7 @@ import { Credentials, type TokenSource } from "./credentials.js";
 import { CLUSTER, hintOf } from "./hint.js";
 import { LeaderProbe } from "./probe.js";
 import { Routes } from "./routes.js";
-import { isReply, mayBlameItem, NoAnswer, NOT_SERVING, refusalOf, TooLarge } from "./status.js";
+import { isReply, isSealed, mayBlameItem, NoAnswer, NOT_SERVING, refusalOf, TooLarge } from "./status.js";
 import { encodeRequest, withToken } from "./unary.js";
 
 export const ATTEMPT_MS = 5_000;
@@ -265,12 +265,10 @@ export class Rpc {
         if (isNew || this.#credentials.isFailing || this.settings.tls !== connection.tls)
           throw new NoAnswer(refusal.message, false);
       }
+      if (isSealed(error)) routes.avoidNone();
       if (refusal) {
         if (refusal.reason === "WRONG_CLUSTER") {
           connection.close();
-          routes.avoid(origin);
-        } else if ("sealed" in refusal.metadata) {
-          // It is no better than the successor's nodes, which were unreachable a moment ago.
           routes.avoid(origin);
         } else if (NOT_SERVING.has(refusal.reason) && !routes.follow(route, hintOf(error, this.settings))) {
           routes.leave(origin);

@@ -63,8 +63,7 @@ export function isReply(error: ConnectError): boolean {
   return error.metadata.keys().next().done !== true;
 }
 
-/** The refusal in a reply; `undefined` if the reply leaves the outcome unknown. */
-export function refusalOf(error: ConnectError): RefusedError | undefined {
+function detailsOf(error: ConnectError): { reason: string; metadata: Record<string, string>; retryAfterMs: number | undefined } {
   let reason = "";
   let retryAfterMs;
   const metadata: Record<string, string> = {};
@@ -77,6 +76,17 @@ export function refusalOf(error: ConnectError): RefusedError | undefined {
       for (const delay of fields(detail.value, 1)) retryAfterMs = toMs(fromBinary(DurationSchema, delay));
     }
   }
+  return { reason, metadata, retryAfterMs };
+}
+
+/** Whether a sealed cluster has answered. To a repeated request, that answer is no refusal. */
+export function isSealed(error: ConnectError): boolean {
+  return "sealed" in detailsOf(error).metadata;
+}
+
+/** The refusal in a reply; `undefined` if the reply leaves the outcome unknown. */
+export function refusalOf(error: ConnectError): RefusedError | undefined {
+  const { reason, metadata, retryAfterMs } = detailsOf(error);
   if (!REFUSING.has(error.code) && !(error.code === Code.Unavailable && NOT_SERVING.has(reason))) return undefined;
   const message = error.rawMessage || `expected a server that accepts this call, but it answered ${Code[error.code]}`;
   return new RefusedError(message, { reason, metadata, retryAfterMs });

@@ -262,9 +262,8 @@ final class Exchange<Q extends MessageLite, R> {
         } else if (timedOut && allowed >= ATTEMPT - Time.SECOND) {
             // A caller that was in a hurry proves nothing of the node.
             routes.silent(node);
-        } else if (said != null && said.metadata().containsKey("sealed")) {
-            // It is no better than the successor's nodes, which were unreachable a moment ago.
-            routes.avoid(node);
+        } else if (Refusal.isSealed(attempt.ended.join(), attempt.metadata)) {
+            routes.sealed(node);
         } else if (said == null || (said.isLocal() && !routes.follow(node, attempt.metadata))) {
             routes.leave(node);
         }

@@ -51,6 +51,11 @@ record Refusal(Status.Code code, String reason, String text, Map<String, String>
         return certain && status.getCause() == null ? said : null;
     }
 
+    /** Whether a sealed cluster has answered. To a repeated request, that answer is no refusal. */
+    static boolean isSealed(Status status, Metadata trailers) {
+        return read(status, trailers).metadata.containsKey("sealed");
+    }
+
     /** Reads a call that a proxy or a gRPC library has refused for its size; otherwise null. Only their texts say so. */
     static @Nullable Refusal ofSize(Status status, int bytes) {
         String said = Objects.toString(status.getDescription(), "").split("\n", 2)[0];

@@ -300,7 +300,13 @@ final class Routes {
         }
     }
 
-    synchronized void avoid(Node node) {
+    /** The successor's nodes were unreachable a moment ago, and may serve now. */
+    synchronized void sealed(Node node) {
+        avoided.clear();
+        leave(node);
+    }
+
+    private void avoid(Node node) {
         avoided.put(node.address, System.nanoTime() + AVOID);
         leave(node);
     }
