@@ -230,8 +230,9 @@ impl Instance {
         Ok(())
     }
 
-    /// An operator waits no longer for the answers.
+    /// An operator waits no longer for the answers. Whoever has vouched before could count on them, and is asked again.
     pub(crate) fn give_up_checks(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        self.record.proof.get_or_insert_default().vouched = false;
         self.withdraw_checks(txn)?;
         self.end_deferrals(txn, None)?;
         self.lack_proof(txn)

@@ -491,6 +491,20 @@ fn an_operator_can_continue_a_saga_whose_undos_nobody_serves() -> Done {
     Ok(())
 }
 
+#[test]
+fn a_saga_whose_checks_are_given_up_halts_although_it_was_vouched_for() -> Done {
+    let mut world = paid(vec![reserve(), ship()])?;
+    work_off(&mut world, RESERVE)?;
+    world.restore(0)?;
+    inbox(&mut world, RELEASE, &Verdict::Reject(failure("NO_RECORD")))?;
+    retry(&mut world, "ship")?;
+    retry(&mut world, "pay")?;
+    is_halted(&world, "ship", HaltCause::Unproven)?;
+    retry(&mut world, "ship")?;
+    shows(&world, Running, "", &[("ship", Live)]);
+    Ok(())
+}
+
 proptest! {
     #[test]
     fn the_invariants_hold_and_the_saga_ends_whatever_follows_a_restore(

@@ -62,9 +62,10 @@ impl Card for Retried {
     }
 }
 
-/// Whether a step needs a person, or waits for its next attempt.
+/// Whether a step needs a person, or waits for its next attempt. A done step waits for a check, which a retry may give up.
 fn can_be_retried(step: &StepStatus) -> bool {
-    step.state == StepState::Stuck || (step.lease.is_none() && step.next_attempt_at.is_some())
+    let waits = step.lease.is_none() && step.next_attempt_at.is_some();
+    step.state == StepState::Stuck || (waits && step.state != StepState::Done)
 }
 
 pub(super) async fn run(client: &Client, args: Retry, format: Format) -> Result<(), Failure> {
