@@ -226,7 +226,9 @@ impl Store {
             return Ok(Some(format!("{} {}", self.url(name), found.meta.last_modified.timestamp())));
         };
         let unread = |error| Error::Store(format!("expected to read {}, but {error}", self.url(name)));
-        Ok(Some(tokio::fs::metadata(folder.join(name)).await.map_err(unread)?.ino().to_string()))
+        // A copy by hard links shares the files, but not the folders.
+        let file = tokio::fs::metadata(folder.join(name)).await.map_err(unread)?.ino();
+        Ok(Some(format!("{file} {}", tokio::fs::metadata(folder).await.map_err(unread)?.ino())))
     }
 
     /// The names of the objects below this folder that sort after `after`, in any order.

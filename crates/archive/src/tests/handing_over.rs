@@ -33,3 +33,12 @@ async fn a_copy_of_the_archive_decides_no_seal() {
         assert!(archive.decides_seal(7).await.unwrap());
     }
 }
+
+#[tokio::test]
+async fn a_hard_link_in_another_folder_is_a_copy() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = Store::open(&crate::Location::Folder(dir.path().into()), crate::Credentials::Environment).unwrap();
+    store.claim("copy/origin", "1".into()).await.unwrap();
+    std::fs::hard_link(dir.path().join("copy/origin"), dir.path().join("origin")).unwrap();
+    assert_ne!(store.identity("origin").await.unwrap(), store.below("copy").identity("origin").await.unwrap());
+}
