@@ -119,25 +119,30 @@ impl Chain {
                 return Ok(Some(highest));
             }
             // A week has 600 pages.
-            found = Some(self.end_of_run(highest).await?);
+            found = Some(self.end_of_run(highest).await);
         }
     }
 
     /// A chunk from `from` on whose successor does not exist, in a logarithmic number of requests.
-    pub(crate) async fn end_of_run(&self, from: u64) -> Result<u64, Error> {
+    ///
+    /// An error ends the search early, since it may concern one damaged chunk. The caller's next request shows an outage.
+    pub(crate) async fn end_of_run(&self, from: u64) -> u64 {
         let (mut last, mut step) = (from, 1u64);
-        while let Some(next) = last.checked_add(step)
-            && self.store.exists(&name(next)).await?
-        {
+        while let Some(next) = last.checked_add(step) {
+            let Ok(exists) = self.store.exists(&name(next)).await else { return last };
+            if !exists {
+                break;
+            }
             (last, step) = (next, step.saturating_mul(2));
         }
         while step > 1 {
             step /= 2;
-            if self.store.exists(&name(last.saturating_add(step))).await? {
+            let Ok(exists) = self.store.exists(&name(last.saturating_add(step))).await else { return last };
+            if exists {
                 last = last.saturating_add(step);
             }
         }
-        Ok(last)
+        last
     }
 
     /// The newest chunk. `None`: the chain has none.

@@ -113,7 +113,7 @@ impl<S: Source> Archiver<'_, S> {
             tip.clone()
         } else {
             // Another archiver was first, or the reply to an earlier attempt was lost.
-            self.archive.tip_at(group, chain.end_of_run(tip.number).await?).await?
+            self.archive.tip_at(group, chain.end_of_run(tip.number).await).await?
         };
         *unsent = None;
         self.uploading.lock().remove(&group);

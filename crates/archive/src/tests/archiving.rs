@@ -256,6 +256,10 @@ async fn the_end_of_a_long_chain_is_found_in_few_requests_and_beyond_a_hole() {
     );
     assert!(world.objects.faults().requests < 60);
     assert_eq!(chain.last_number(Some(2_999)).await.unwrap(), Some(5_431));
+    for unreadable in [1_070, 1_076, 5_431] {
+        world.objects.faults().unreadable = Some(World::chunk(unreadable).to_string());
+        assert_eq!(chain.last_number(None).await.unwrap(), Some(5_431), "{unreadable}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
