@@ -111,14 +111,10 @@ impl Database {
     }
 }
 
-/// Decodes the rows of a pass. That can take longer than the singleton's lease, so it lets the runtime renew that meanwhile.
+/// Decodes the rows of a pass. Even one can take longer than the singleton's lease, which the runtime must renew meanwhile.
 async fn decode(rows: Vec<tokio_postgres::Row>) -> Result<Vec<Row>, Error> {
-    let mut decoded = Vec::with_capacity(rows.len());
-    for row in rows {
-        decoded.push(Row::read(&row)?);
-        tokio::task::coop::consume_budget().await;
-    }
-    Ok(decoded)
+    let decoded = tokio::task::spawn_blocking(move || rows.iter().map(Row::read).collect()).await;
+    decoded.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }
 
 /// The first rows that wait in a shard, at most `most`.
