@@ -131,7 +131,7 @@ pub(crate) fn fire_limit(txn: &mut Txn<'_>, key: &[u8]) -> Result<(), Fault> {
     }
     if let Some(place) = check {
         message::abandon(txn, &place)?;
-        saga.end_check(txn, at, Err(Why::default()))?;
+        saga.end_check(txn, at, Err(Why::code("overdue")))?;
     } else {
         saga.time_over(txn, at)?;
     }

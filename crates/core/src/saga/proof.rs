@@ -210,7 +210,11 @@ impl Instance {
                 self.note(txn, SagaEventKind::StepFailed, Some(at), why);
                 return self.follow_lost_undo(txn, at);
             }
-            Err(_) => proof.unproven |= !is_planted(Bug::FailedCheckProves),
+            Err(why) => {
+                proof.unproven |= !is_planted(Bug::FailedCheckProves);
+                // Whoever has vouched could count on an answer, and is asked again.
+                proof.vouched &= !matches!(why.code, "purged" | "overdue");
+            }
         }
         self.send_checks(txn)?;
         if self.record.checks().is_empty() {

@@ -505,6 +505,29 @@ fn a_saga_whose_checks_are_given_up_halts_although_it_was_vouched_for() -> Done 
     Ok(())
 }
 
+#[test]
+fn a_purged_or_overdue_check_halts_a_saga_although_it_was_vouched_for() -> Done {
+    let ends: [fn(&mut World) -> Done; 2] = [
+        |world| {
+            world.play(Command::PurgeQueue(PurgeQueue { queue: Some(queue(VOID)) })).and_then(|_| world.pass(10_000))
+        },
+        |world| world.pass(11 * 60_000),
+    ];
+    for end in ends {
+        let mut world = paid(vec![reserve(), ship()])?;
+        work_off(&mut world, RESERVE)?;
+        take(&mut world, "ship", 1)?;
+        world.restore(0)?;
+        inbox(&mut world, RELEASE, &Verdict::Reject(failure("NO_RECORD")))?;
+        retry(&mut world, "ship")?;
+        end(&mut world)?;
+        is_halted(&world, "ship", HaltCause::Unproven)?;
+        retry(&mut world, "ship")?;
+        shows(&world, Running, "", &[("ship", Live)]);
+    }
+    Ok(())
+}
+
 proptest! {
     #[test]
     fn the_invariants_hold_and_the_saga_ends_whatever_follows_a_restore(
