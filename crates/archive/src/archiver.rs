@@ -173,7 +173,7 @@ async fn archive_each_cluster<T>(
         monitor.log(&format!("warning: another cluster answers, {id}: it gets an archive of its own"));
         // An address can lead back to a node of an old cluster.
         if !earlier.contains(&id)
-            && !Box::pin(Archive::of(store, &id).precedes(&archiver.archive)).await.unwrap_or(false)
+            && !Box::pin(Archive::of(store, &id).precedes(&archiver.archive)).await.unwrap_or(true)
             && let Err(error) = archiver.archive.record_successor(&id).await
         {
             monitor.log(&format!("warning: {error}"));

@@ -58,7 +58,9 @@ impl Error {
     /// Whether the store says that the bucket is in another region.
     pub(crate) fn is_of_region(&self) -> bool {
         let text = self.to_string();
-        text.contains("AuthorizationHeaderMalformed") || text.contains("redirect without LOCATION")
+        ["AuthorizationHeaderMalformed", "IllegalLocationConstraint", "InvalidRegion", "redirect without LOCATION"]
+            .iter()
+            .any(|sign| text.contains(sign))
     }
 
     /// Whether a chain cannot be replayed beyond this, however often it is tried.

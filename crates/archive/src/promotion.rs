@@ -155,43 +155,38 @@ pub async fn promote(
         found => found,
     };
     let mut replay = Replay::resume(archive, replica, &promoter.patience).await?;
-    if is_claimed.as_ref().is_err_and(Error::is_of_store) {
-        // The chunks may be readable all the same. The time to wait is used up.
-        replay.patience = Patience::new(Duration::ZERO, monitor);
-        if let Err(error @ Error::Disk(_)) = replay.catch_up().await {
-            return Err(error);
-        }
-    }
     let must_watch = !matches!(is_claimed, Ok(true)) && !options.ignore_running;
     let ended = async { promoter.reach_end(&mut replay, is_claimed?, &check).await }.await;
     replay.save()?;
-    if must_watch && options.without_store && ended.as_ref().is_err_and(Error::is_of_store) {
-        let hasty = Promoter { archive, options, patience: Patience::new(Duration::ZERO, monitor) };
-        Box::pin(hasty.look_again(&mut replay)).await?;
-    }
-    match ended {
+    let end = match ended {
         Ok(end) => {
-            let mut progress = replay.progress().ended(end);
+            let mut progress = replay.progress().ended(end.clone());
             check(&progress)?;
             progress.is_recorded = record(archive, options, monitor).await?;
-            Ok(progress)
+            if progress.is_recorded || end.cause == Cause::Seal {
+                return Ok(progress);
+            }
+            Box::pin(promoter.last_look(&mut replay, must_watch)).await?.unwrap_or(end)
         }
-        Err(error) if options.does_without(&error) && (options.accept_unread || replay.progress().unread() == 0) => {
+        Err(error) if options.does_without(&error) => {
+            let seen = Box::pin(promoter.last_look(&mut replay, must_watch)).await?;
             // A mistyped URL must not pass for a store that is lost.
             if let Some(url) = replay.progress().url.as_ref().filter(|url| **url != archive.store.full_url())
+                && seen.is_none()
                 && !options.accept_unread
                 && !matches!(error, Error::Store(_))
             {
                 return Err(Error::NotFound(format!("{error}; the standby has followed {url}")));
             }
-            check(replay.progress())?;
             monitor.log(&format!("warning: promotes without the store: {error}"));
             monitor.log("warning: the archive may hold later work, and the old cluster or a successor may be running");
             let detail = "the last chunk that was read before the store failed; the archive may hold more";
-            Ok(replay.progress().ended(End::new(Cause::Store, detail)))
+            seen.filter(|end| end.cause != Cause::Archive).unwrap_or_else(|| End::new(Cause::Store, detail))
         }
-        Err(error) => Err(error),
-    }
+        Err(error) => return Err(error),
+    };
+    check(replay.progress())?;
+    Ok(replay.progress().ended(end))
 }
 
 /// Records a promotion in the archive, so that no other one passes. `false`: the store fails, and the options allow that.
@@ -292,22 +287,42 @@ impl Promoter<'_> {
         promotion?.map_or(Ok(false), |promotion| require_own(&promotion, archive, options, &patience.monitor))
     }
 
-    /// A store that refuses some requests can still show that the cluster runs, and what has happened during the wait.
-    async fn look_again(&self, replay: &mut Replay<'_, impl Replica>) -> Result<(), Error> {
-        match self.archive.watch(self.options.watch, false).await {
-            Ok(()) => {}
-            Err(growing @ Error::Conflict(_)) => return Err(growing),
-            Err(_) => return Ok(()),
+    /// Ends each promotion that does without the store. One that refuses only some requests can still show later work, damage or a rival,
+    /// so each guard is tried again. Returns the end of the replay, if the store lets it get there.
+    async fn last_look(&self, replay: &mut Replay<'_, impl Replica>, must_watch: bool) -> Result<Option<End>, Error> {
+        let Self { archive, options, patience } = self;
+        let hasty = Self { patience: Patience::new(Duration::ZERO, &patience.monitor), ..*self };
+        let listed = archive.require_objects().await;
+        let is_listed = listed.is_ok();
+        let reader = if is_listed { self } else { &hasty };
+        replay.patience = reader.patience.clone();
+        let watch = async || archive.watch(options.watch, false).await;
+        if must_watch
+            && !matches!(listed, Err(Error::NotFound(_)))
+            && let Err(growing @ Error::Conflict(_)) = reader.patience.retry(watch).await
+        {
+            return Err(growing);
         }
-        replay.patience = self.patience.clone();
-        if let Err(error @ Error::Disk(_)) = replay.catch_up().await {
-            return Err(error);
-        }
+        let read = match listed {
+            Err(gone @ Error::NotFound(_)) => Err(gone),
+            Ok(()) | Err(_) => replay.catch_up().await,
+        };
         replay.save()?;
-        if let Err(found @ Error::Conflict(_)) = self.refuse_rivals(None).await {
+        let searcher = if read.is_ok() { self } else { &hasty };
+        if (is_listed || read.is_ok())
+            && let Err(found @ Error::Conflict(_)) = searcher.refuse_rivals(None).await
+        {
             return Err(found);
         }
-        Ok(())
+        match read {
+            Ok(obstacle) => replay.end_at(obstacle, options.accept_loss).map(Some),
+            Err(error)
+                if options.does_without(&error) && (options.accept_unread || replay.progress().unread() == 0) =>
+            {
+                Ok(None)
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Replays all that there is, and makes sure that no more will come.
@@ -368,6 +383,7 @@ mod tests {
         let mut options = Options::new("a".into(), 0, LOOK, true);
         let error = Error::NotFound("400 Bad Request: AuthorizationHeaderMalformed".into());
         assert!(!options.does_without(&error));
+        assert!(!options.does_without(&Error::Store("400 Bad Request: IllegalLocationConstraintException".into())));
         options.accept_unread = true;
         assert!(options.does_without(&error));
     }

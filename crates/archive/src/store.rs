@@ -94,8 +94,11 @@ impl Store {
         if name.is_empty() { self.shown.clone() } else { format!("{}/{name}", self.shown) }
     }
 
-    /// A URL that means the same in any working directory. Links stay as they are, since their targets may be lost.
+    /// A URL that means the same in any working directory and environment. Links stay as they are, since their targets may be lost.
     pub(crate) fn full_url(&self) -> String {
+        if let Some(endpoint) = &self.clients.endpoint {
+            return format!("{self} at {endpoint}");
+        }
         let path = self.folder.as_ref().and_then(|_| std::path::absolute(&self.shown).ok());
         path.map_or_else(|| self.shown.clone(), |path| path.display().to_string())
     }
@@ -189,11 +192,11 @@ impl Store {
         self.found(name, result)
     }
 
-    /// Whether a bucket lists this object. Its listings are sorted.
+    /// Whether the store lists this object. Only a bucket's listings are sorted.
     pub(crate) async fn is_listed(&self, name: &str) -> Result<bool, Error> {
         let mut names = self.list(name.get(..name.len().saturating_sub(1)));
         while let Some(found) = names.try_next().await? {
-            if found.as_str() >= name {
+            if found == name || self.folder.is_none() && found.as_str() > name {
                 return Ok(found == name);
             }
         }
@@ -367,6 +370,19 @@ mod tests {
     fn the_full_url_of_a_relative_path_has_the_working_directory() {
         let store = Store::open(&Location::Folder("./archive".into()), Credentials::Environment).unwrap();
         assert_eq!(store.below("a").full_url(), format!("{}/archive/a", std::env::current_dir().unwrap().display()));
+    }
+
+    #[tokio::test]
+    async fn a_folder_lists_each_file_whatever_its_order() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(&Location::Folder(folder.path().into()), Credentials::Environment).unwrap();
+        let names = ["a3", "a1", "a5", "a2", "a4"];
+        for name in names {
+            store.create(name, Bytes::new()).await.unwrap();
+        }
+        for name in names {
+            assert!(store.is_listed(name).await.unwrap(), "{name}");
+        }
     }
 
     #[test]

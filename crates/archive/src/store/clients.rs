@@ -19,6 +19,8 @@ pub(super) struct Clients {
     plain: Client,
     /// `None`: the store is no bucket.
     builder: Option<AmazonS3Builder>,
+    /// The bucket's server, unless it is the default.
+    pub(super) endpoint: Option<String>,
     /// By patience and by checksums.
     built: [[OnceLock<Option<Client>>; 2]; 2],
     /// A bucket with Object Lock demands checksums, and not every S3 server accepts them. So they are sent on demand.
@@ -32,13 +34,19 @@ fn retry(is_patient: bool) -> RetryConfig {
 
 impl Clients {
     pub(super) fn only(plain: Client) -> Self {
-        Self { plain, builder: None, built: Default::default(), sends_checksums: AtomicBool::new(false) }
+        Self {
+            plain,
+            builder: None,
+            endpoint: None,
+            built: Default::default(),
+            sends_checksums: AtomicBool::new(false),
+        }
     }
 
-    pub(super) fn of_bucket(builder: AmazonS3Builder) -> object_store::Result<Self> {
+    pub(super) fn of_bucket(builder: AmazonS3Builder, endpoint: Option<String>) -> object_store::Result<Self> {
         let plain = builder.clone().with_retry(retry(false)).build()?;
         let builder = Some(builder.with_credentials(plain.credentials().clone()));
-        Ok(Self { builder, ..Self::only(Arc::new(plain)) })
+        Ok(Self { builder, endpoint, ..Self::only(Arc::new(plain)) })
     }
 
     pub(super) fn get(&self, is_patient: bool) -> &Client {

@@ -113,7 +113,10 @@ pub(super) fn connect(bucket: &str, credentials: Credentials, given: Variables) 
             builder = builder.with_config(key, value);
         }
     }
-    let built = Clients::of_bucket(builder.with_bucket_name(bucket));
+    // A password may come before the host.
+    let host =
+        endpoint(&variables).and_then(|url| url.rsplit('@').next()).map(|host| host.trim_end_matches('/').to_owned());
+    let built = Clients::of_bucket(builder.with_bucket_name(bucket), host);
     built.map_err(|error| Error::Config(format!("expected valid AWS_* variables, but {}", super::cause(&error))))
 }
 

@@ -194,6 +194,21 @@ async fn an_old_cluster_that_answers_again_does_not_succeed_its_successor() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_archiver_that_cannot_tell_which_cluster_came_first_records_nothing() {
+    let world = World::new();
+    world.archived(world.work(2)).await;
+    world.cluster.facts().id = OTHER.into();
+    let story = async {
+        world.objects.faults().unreadable = Some(ID.into());
+        world.cluster.facts().id = ID.into();
+        world.work(3).await;
+    };
+    world.archived(story).await;
+    world.archiver.has_said("another cluster answers");
+    assert!(Archive::of(&world.store, OTHER).recorded_successors().await.unwrap().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn records_that_form_a_circle_hide_no_later_generation() {
     let world = World::new();
     world.archived(world.work(2)).await;
@@ -366,6 +381,50 @@ async fn a_promotion_that_may_not_write_sees_what_has_happened_during_its_wait()
         assert_eq!(ended.err().inspect(|error| says(error, &["another data directory"])).is_some(), has_rival);
         assert_eq!(replica.states(), world.cluster.states());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_that_comes_while_the_record_fails_is_found() {
+    let (world, mut replica, options) = (World::new(), Model::default(), options(true));
+    world.archived(world.work(2)).await;
+    world.objects.faults().refuses_writes = true;
+    let meanwhile = async {
+        pass_async(10 * SECOND).await;
+        world.objects.faults().refuses_writes = false;
+        world.add_cluster(OTHER, RECOVERY_STEP + 5, world.cluster.now_ms()).await;
+        world.objects.faults().refuses_writes = true;
+    };
+    let (ended, ()) = Box::pin(futures::future::join(world.promote_with(&mut replica, &options), meanwhile)).await;
+    says(&ended.unwrap_err(), &[OTHER, "--ignore-successor"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn doing_without_the_store_does_not_accept_damage() {
+    let (world, mut replica, mut options) = (World::new(), Model::default(), options(false));
+    world.archived(world.work(2)).await;
+    world.damage(&World::chunk(world.tip().await)).await;
+    world.objects.faults().refuses_probes = true;
+    options.without_store = true;
+    assert!(world.promote_with(&mut replica, &options).await.unwrap_err().is_obstacle());
+    options.accept_loss = true;
+    assert_eq!(cause(world.promote_with(&mut replica, &options).await), Cause::Damage);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_second_watch_outlasts_a_short_outage() {
+    let (world, mut replica, mut options) = (World::new(), Model::default(), options(false));
+    world.archived(world.work(2)).await;
+    (options.without_store, options.store_timeout) = (true, 15 * SECOND);
+    world.objects.faults().refuses_probes = true;
+    let meanwhile = async {
+        world.archived(world.work(5)).await;
+        pass_async(15 * SECOND).await;
+        world.objects.faults().is_down = true;
+        pass_async(3 * SECOND).await;
+        world.objects.faults().is_down = false;
+    };
+    Box::pin(futures::future::join(world.promote_with(&mut replica, &options), meanwhile)).await.0.unwrap();
+    assert_eq!(replica.states(), world.cluster.states());
 }
 
 #[tokio::test(start_paused = true)]

@@ -196,7 +196,7 @@ fn refused(error: Error, state: Option<&Progress>) -> Failure {
         ),
         (Error::NotFound(_), Some((until, _))) => {
             format!(
-                "check the URL. If the archive is gone, --without-store --accept-loss promotes the state of {until}"
+                "check the URL, the endpoint and the region. If the archive is gone, --without-store --accept-loss promotes the state of {until}"
             )
         }
         (_, _) => return error.into(),
