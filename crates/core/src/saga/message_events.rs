@@ -85,6 +85,8 @@ pub(crate) fn failed(
         Effect::Unknown
     };
     let code = match (failed.failure.code.as_str(), failed.class) {
+        // Only a rejection answers a check. This one was purged during its lease, or held for `max_hold`.
+        _ if of.check && !is_rejected => "overdue",
         ("", FailureClass::LeaseExpired) => "lease_expired",
         (code, _) => code,
     };

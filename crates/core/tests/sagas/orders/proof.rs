@@ -507,7 +507,16 @@ fn a_saga_whose_checks_are_given_up_halts_although_it_was_vouched_for() -> Done 
 
 #[test]
 fn a_purged_or_overdue_check_halts_a_saga_although_it_was_vouched_for() -> Done {
-    let ends: [fn(&mut World) -> Done; 2] = [
+    let ends: [fn(&mut World) -> Done; 4] = [
+        |world| {
+            assert_eq!(deliveries(world, with_inbox(VOID, 1))?.len(), 1);
+            world.play(Command::PurgeQueue(PurgeQueue { queue: Some(queue(VOID)) })).and_then(|_| world.pass(60_000))
+        },
+        |world| {
+            let taken = deliveries(world, with_inbox(VOID, 1))?;
+            world.play(Command::PurgeQueue(PurgeQueue { queue: Some(queue(VOID)) })).map(drop)?;
+            settle_all(world, &taken, &Verdict::Release(ticketrail_core::command::Release {}))
+        },
         |world| {
             world.play(Command::PurgeQueue(PurgeQueue { queue: Some(queue(VOID)) })).and_then(|_| world.pass(10_000))
         },
