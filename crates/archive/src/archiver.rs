@@ -25,13 +25,15 @@ use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 pub(crate) use self::pruning::Pruned;
 use crate::inspection::Scope;
 use crate::source::{Nodes, Source};
-use crate::{Archive, Base, Catalog, Error, Monitor, Store, text};
+use crate::{Archive, Base, Catalog, Error, Monitor, Patience, Store, text};
 
 /// An idle Raft group gets an empty chunk this often, so that its time moves on.
 pub const IDLE: Duration = Duration::from_secs(10);
 /// The kinds of problem that an archiver reports.
 pub const PROBLEMS: [&str; 4] = ["store", "cluster", "promoted", "damaged"];
 
+/// For how long the record of a successor may hold up its archiving.
+const RECORDING: Duration = Duration::from_secs(30);
 /// The pause after a failure.
 const AGAIN: Duration = Duration::from_secs(1);
 /// How often it checks whether a base is due, or a Raft group is new.
@@ -171,12 +173,16 @@ async fn archive_each_cluster<T>(
         };
         let Error::OtherCluster(id) = error else { return Err(error) };
         monitor.log(&format!("warning: another cluster answers, {id}: it gets an archive of its own"));
-        // An address can lead back to a node of an old cluster.
-        if !earlier.contains(&id)
-            && !Box::pin(Archive::of(store, &id).precedes(&archiver.archive)).await.unwrap_or(true)
-            && let Err(error) = archiver.archive.record_successor(&id).await
-        {
-            monitor.log(&format!("warning: {error}"));
+        let record = async || {
+            // An address can lead back to a node of an old cluster.
+            if earlier.contains(&id) || Archive::of(store, &id).precedes(&archiver.archive).await? {
+                return Ok(());
+            }
+            archiver.archive.record_successor(&id).await
+        };
+        let patience = Patience::new(RECORDING, &Monitor::new(|_| {}));
+        if let Err(error) = Box::pin(patience.retry(record)).await {
+            monitor.log(&format!("warning: a promotion may overlook cluster {id}: {error}"));
         }
         earlier.insert(archiver.archive.cluster_id().to_owned());
         sleep(AGAIN).await;

@@ -156,17 +156,24 @@ pub async fn promote(
     };
     let mut replay = Replay::resume(archive, replica, &promoter.patience).await?;
     let must_watch = !matches!(is_claimed, Ok(true)) && !options.ignore_running;
+    let must_be_first = matches!(is_claimed, Ok(false)) && !options.ignore_promotion;
+    let detail = "the last chunk that was read before the store failed; the archive may hold more";
+    let unknown_end = End::new(Cause::Store, detail);
     let ended = async { promoter.reach_end(&mut replay, is_claimed?, &check).await }.await;
     replay.save()?;
     let end = match ended {
         Ok(end) => {
             let mut progress = replay.progress().ended(end.clone());
             check(&progress)?;
-            progress.is_recorded = record(archive, options, monitor).await?;
+            let found = claim(archive, options, monitor).await?;
+            if must_be_first && found.as_ref().is_some_and(|found| found.at_ms != options.now_ms) {
+                return Err(rival(archive, "a copy of this data directory is being promoted", "--ignore-promotion"));
+            }
+            progress.is_recorded = found.is_some();
             if progress.is_recorded || end.cause == Cause::Seal {
                 return Ok(progress);
             }
-            Box::pin(promoter.last_look(&mut replay, must_watch)).await?.unwrap_or(end)
+            Box::pin(promoter.last_look(&mut replay, must_watch)).await?.unwrap_or(unknown_end)
         }
         Err(error) if options.does_without(&error) => {
             let seen = Box::pin(promoter.last_look(&mut replay, must_watch)).await?;
@@ -180,8 +187,7 @@ pub async fn promote(
             }
             monitor.log(&format!("warning: promotes without the store: {error}"));
             monitor.log("warning: the archive may hold later work, and the old cluster or a successor may be running");
-            let detail = "the last chunk that was read before the store failed; the archive may hold more";
-            seen.filter(|end| end.cause != Cause::Archive).unwrap_or_else(|| End::new(Cause::Store, detail))
+            seen.filter(|end| end.cause != Cause::Archive).unwrap_or(unknown_end)
         }
         Err(error) => return Err(error),
     };
@@ -191,6 +197,11 @@ pub async fn promote(
 
 /// Records a promotion in the archive, so that no other one passes. `false`: the store fails, and the options allow that.
 pub async fn record(archive: &Archive, options: &Options, monitor: &Monitor) -> Result<bool, Error> {
+    Ok(claim(archive, options, monitor).await?.is_some())
+}
+
+/// The same, and returns the record that the archive then holds.
+async fn claim(archive: &Archive, options: &Options, monitor: &Monitor) -> Result<Option<Promotion>, Error> {
     let own = Promotion { format: FORMAT, standby_id: options.standby_id.clone(), at_ms: options.now_ms };
     let claim = async || {
         archive.require_objects().await?;
@@ -199,11 +210,11 @@ pub async fn record(archive: &Archive, options: &Options, monitor: &Monitor) -> 
     match Patience::new(options.store_timeout, monitor).retry(claim).await {
         Ok(found) => {
             let found: Promotion = serde_json::from_slice(&found).unwrap_or_default();
-            require_own(&found, archive, options, monitor).map(|_| true)
+            require_own(&found, archive, options, monitor).map(|_| Some(found))
         }
         Err(error) if options.does_without(&error) => {
             monitor.log(&format!("warning: {error}"));
-            Ok(false)
+            Ok(None)
         }
         Err(error) => Err(error),
     }
@@ -284,7 +295,22 @@ impl Promoter<'_> {
                 return Err(rival(archive, "the store lists a promotion that it cannot read", "--ignore-promotion"));
             }
         }
-        promotion?.map_or(Ok(false), |promotion| require_own(&promotion, archive, options, &patience.monitor))
+        let is_claimed =
+            promotion?.map_or(Ok(false), |promotion| require_own(&promotion, archive, options, &patience.monitor))?;
+        // A clone of a standby's volume has the same id.
+        if is_claimed
+            && except.is_none()
+            && !options.ignore_promotion
+            && !options.ignore_successor
+            && let Some(id) = patience.retry(async || archive.recorded_successors().await).await?.pop()
+        {
+            return Err(rival(
+                archive,
+                &format!("a copy of this data directory has become cluster {id}"),
+                "--ignore-promotion",
+            ));
+        }
+        Ok(is_claimed)
     }
 
     /// Ends each promotion that does without the store. One that refuses only some requests can still show later work, damage or a rival,
@@ -309,10 +335,12 @@ impl Promoter<'_> {
         };
         replay.save()?;
         let searcher = if read.is_ok() { self } else { &hasty };
-        if (is_listed || read.is_ok())
-            && let Err(found @ Error::Conflict(_)) = searcher.refuse_rivals(None).await
-        {
-            return Err(found);
+        if is_listed || read.is_ok() {
+            if let Err(found @ Error::Conflict(_)) = searcher.refuse_rivals(None).await {
+                return Err(found);
+            }
+        } else if let Ok(Some(promotion)) = archive.promotion().await {
+            require_own(&promotion, archive, options, &patience.monitor)?;
         }
         match read {
             Ok(obstacle) => replay.end_at(obstacle, options.accept_loss).map(Some),
@@ -333,18 +361,6 @@ impl Promoter<'_> {
         check: &impl Fn(&Progress) -> Result<(), Error>,
     ) -> Result<End, Error> {
         let Self { archive, options, patience } = self;
-        // A clone of a standby's volume has the same id.
-        if is_claimed
-            && !options.ignore_promotion
-            && !options.ignore_successor
-            && let Some(id) = patience.retry(async || archive.recorded_successors().await).await?.pop()
-        {
-            return Err(rival(
-                archive,
-                &format!("a copy of this data directory has become cluster {id}"),
-                "--ignore-promotion",
-            ));
-        }
         let mut obstacle = replay.catch_up().await?;
         // An obstacle may hide the entry that has lifted the seal.
         if let Some(seal) = replay.seals()?.filter(|_| obstacle.is_none()).map(Seal::new) {

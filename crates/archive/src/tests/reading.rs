@@ -209,6 +209,22 @@ async fn an_archiver_that_cannot_tell_which_cluster_came_first_records_nothing()
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_record_of_a_successor_outlasts_a_short_outage() {
+    let world = World::new();
+    world.archived(world.work(2)).await;
+    world.cluster.facts().id = OTHER.into();
+    let story = async {
+        world.objects.faults().unreadable = Some(ID.into());
+        world.cluster.facts().id = ID.into();
+        world.work(5).await;
+        world.objects.faults().unreadable = None;
+        world.work(6).await;
+    };
+    world.archived(story).await;
+    assert_eq!(Archive::of(&world.store, OTHER).recorded_successors().await.unwrap(), [ID]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn records_that_form_a_circle_hide_no_later_generation() {
     let world = World::new();
     world.archived(world.work(2)).await;
@@ -396,6 +412,30 @@ async fn a_successor_that_comes_while_the_record_fails_is_found() {
     };
     let (ended, ()) = Box::pin(futures::future::join(world.promote_with(&mut replica, &options), meanwhile)).await;
     says(&ended.unwrap_err(), &[OTHER, "--ignore-successor"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_clone_that_is_promoted_during_the_watch_is_found() {
+    let (world, mut replica, options) = (World::new(), Model::default(), options(false));
+    world.archived(world.work(2)).await;
+    let meanwhile = async {
+        pass_async(10 * SECOND).await;
+        promotion::record(&world.archive(), &options, &Watched::new().monitor).await.unwrap();
+        world.archive().record_successor(OTHER).await.unwrap();
+    };
+    let (ended, ()) = Box::pin(futures::future::join(world.promote_with(&mut replica, &options), meanwhile)).await;
+    says(&ended.unwrap_err(), &[OTHER, "a copy of this data directory"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_clones_that_are_promoted_together_one_passes() {
+    let (world, mut one, mut other) = (World::new(), Model::default(), Model::default());
+    let (first, mut second) = (options(false), options(false));
+    second.now_ms += 1;
+    world.archived(world.work(2)).await;
+    let both = futures::future::join(world.promote_with(&mut one, &first), world.promote_with(&mut other, &second));
+    let (one, other) = Box::pin(both).await;
+    assert_ne!(one.is_ok(), other.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
