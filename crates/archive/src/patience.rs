@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{sleep, timeout};
 
 use crate::{Error, Monitor};
 
@@ -28,7 +28,7 @@ impl Patience {
 
     /// Repeats `step` while it fails because of the store.
     pub async fn retry<T>(&self, mut step: impl AsyncFnMut() -> Result<T, Error>) -> Result<T, Error> {
-        let (mut since, mut delay) = (None, FIRST_DELAY);
+        let (mut deadline, mut delay) = (None, FIRST_DELAY);
         loop {
             let error = match step().await {
                 Err(error) if error.may_pass() => error,
@@ -37,13 +37,13 @@ impl Patience {
                     return result;
                 }
             };
-            let left = self.limit.saturating_sub(since.get_or_insert_with(Instant::now).elapsed());
-            if left.is_zero() {
+            let deadline = deadline.get_or_insert_with(|| Box::pin(sleep(self.limit)));
+            if self.limit.is_zero() || deadline.is_elapsed() {
                 return Err(error);
             }
             let limit = humantime::format_duration(self.limit);
             self.monitor.problem(TASK, "store", &format!("{error}; tries again for up to {limit}"));
-            sleep(delay.min(left)).await;
+            let _ = timeout(delay, deadline).await;
             delay = (2 * delay).min(LONGEST_DELAY);
         }
     }

@@ -3,7 +3,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use futures::FutureExt as _;
+use tokio::time::sleep;
 
 use super::{AGAIN, Archiver, LOOK, Seen};
 use crate::base::{self, Base, BaseGroup, Link};
@@ -50,21 +51,22 @@ fn due(catalog: &Catalog, seen: &Seen) -> Option<&'static str> {
 
 impl<S: Source> Archiver<'_, S> {
     pub(super) async fn keep_bases(&self) -> Infallible {
-        let (mut pause, mut repaired, mut repair_pause) = (LOOK, Instant::now(), Duration::ZERO);
+        let (mut pause, mut repair_pause) = (LOOK, Duration::ZERO);
+        let (mut next_repair, mut calm) = (Box::pin(sleep(repair_pause)), Box::pin(sleep(2 * REPAIR_AGAIN)));
         loop {
             sleep(pause).await;
             let is_repair = self.catalog.lock().open_damage().next().is_some() && self.base_due().is_some();
-            let since = repaired.elapsed();
-            if is_repair && since < repair_pause {
+            if is_repair && next_repair.as_mut().now_or_never().is_none() {
                 continue;
             }
             let result = self.take_base_if_due().await;
             self.note("taking a base", &result);
             pause = if result.is_ok() { LOOK } else { (2 * pause).clamp(AGAIN, BASE_AGAIN) };
             if is_repair && result.is_ok() {
-                repair_pause =
-                    if since > 2 * REPAIR_AGAIN { AGAIN } else { (2 * repair_pause).clamp(AGAIN, REPAIR_AGAIN) };
-                repaired = Instant::now();
+                let was_calm = calm.as_mut().now_or_never().is_some();
+                repair_pause = if was_calm { AGAIN } else { (2 * repair_pause).clamp(AGAIN, REPAIR_AGAIN) };
+                next_repair.set(sleep(repair_pause));
+                calm.set(sleep(2 * REPAIR_AGAIN));
             }
         }
     }

@@ -9,15 +9,12 @@ use configparser::ini::Ini;
 use object_store::aws::{AmazonS3Builder, AwsCredential};
 use object_store::{Certificate, ClientOptions, CredentialProvider};
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use super::clients::Clients;
 use crate::Error;
 
 /// How long a request may wait for its answer, or for the next bytes of it. A download as a whole has no limit.
 const SILENCE: Duration = Duration::from_secs(30);
-/// How long the keys of a profile are used before its files are read again.
-const REREAD: Duration = Duration::from_secs(1);
 
 const KEY: &str = "AWS_ACCESS_KEY_ID";
 const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
@@ -54,7 +51,7 @@ pub(super) fn variables() -> Variables {
 /// The keys of a profile, which another program may renew. The library renews those that it fetches itself.
 struct ProfileKeys {
     given: Variables,
-    last: Mutex<(Arc<AwsCredential>, Instant)>,
+    last: Mutex<Arc<AwsCredential>>,
 }
 
 fn keys(variables: &Variables) -> Option<Arc<AwsCredential>> {
@@ -69,12 +66,10 @@ impl CredentialProvider for ProfileKeys {
     async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
         let mut last = self.last.lock();
         // A file that is being rewritten may have no keys. The last ones serve meanwhile.
-        if last.1.elapsed() >= REREAD
-            && let Some(keys) = settle(Credentials::Environment, self.given.clone()).ok().as_ref().and_then(keys)
-        {
-            *last = (keys, Instant::now());
+        if let Some(keys) = settle(Credentials::Environment, self.given.clone()).ok().as_ref().and_then(keys) {
+            *last = keys;
         }
-        Ok(last.0.clone())
+        Ok(last.clone())
     }
 }
 
@@ -106,7 +101,7 @@ pub(super) fn connect(bucket: &str, credentials: Credentials, given: Variables) 
     }
     let mut builder = AmazonS3Builder::new().with_client_options(client);
     if let Some(keys) = keys(&variables).filter(|_| !given.contains_key(KEY)) {
-        builder = builder.with_credentials(Arc::new(ProfileKeys { given, last: Mutex::new((keys, Instant::now())) }));
+        builder = builder.with_credentials(Arc::new(ProfileKeys { given, last: Mutex::new(keys) }));
     }
     for (name, value) in variables.iter().filter(|(name, _)| name.starts_with("AWS_")) {
         if let Ok(key) = name.to_ascii_lowercase().parse() {
