@@ -33,7 +33,7 @@ pub const IDLE: Duration = Duration::from_secs(10);
 pub const PROBLEMS: [&str; 4] = ["store", "cluster", "promoted", "damaged"];
 
 /// For how long the record of a successor may hold up its archiving.
-const RECORDING: Duration = Duration::from_secs(30);
+const RECORDING: Duration = Duration::from_secs(10);
 /// The pause after a failure.
 const AGAIN: Duration = Duration::from_secs(1);
 /// How often it checks whether a base is due, or a Raft group is new.
@@ -173,6 +173,15 @@ async fn archive_each_cluster<T>(
         };
         let Error::OtherCluster(id) = error else { return Err(error) };
         monitor.log(&format!("warning: another cluster answers, {id}: it gets an archive of its own"));
+        // Nothing can be archived during an outage, so that time does not count.
+        let works = async || {
+            Archive::of(store, &id).readable_bases().await?;
+            store.require_writes().await
+        };
+        while let Err(error) = Box::pin(works()).await {
+            monitor.problem("starting", "store", &error);
+            sleep(AGAIN).await;
+        }
         let record = async || {
             // An address can lead back to a node of an old cluster.
             if earlier.contains(&id) || Archive::of(store, &id).precedes(&archiver.archive).await? {

@@ -299,10 +299,10 @@ impl Promoter<'_> {
             promotion?.map_or(Ok(false), |promotion| require_own(&promotion, archive, options, &patience.monitor))?;
         // A clone of a standby's volume has the same id.
         if is_claimed
-            && except.is_none()
             && !options.ignore_promotion
             && !options.ignore_successor
-            && let Some(id) = patience.retry(async || archive.recorded_successors().await).await?.pop()
+            && let recorded = patience.retry(async || archive.recorded_successors().await).await?
+            && let Some(id) = recorded.iter().rfind(|id| Some(id.as_str()) != except)
         {
             return Err(rival(
                 archive,

@@ -225,6 +225,22 @@ async fn the_record_of_a_successor_outlasts_a_short_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_record_of_a_successor_outlasts_a_long_outage() {
+    let world = World::new();
+    world.archived(world.work(2)).await;
+    world.cluster.facts().id = OTHER.into();
+    let story = async {
+        world.objects.faults().is_down = true;
+        world.cluster.facts().id = ID.into();
+        world.work(60).await;
+        world.objects.faults().is_down = false;
+        world.work(6).await;
+    };
+    world.archived(story).await;
+    assert_eq!(Archive::of(&world.store, OTHER).recorded_successors().await.unwrap(), [ID]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn records_that_form_a_circle_hide_no_later_generation() {
     let world = World::new();
     world.archived(world.work(2)).await;
@@ -425,6 +441,18 @@ async fn a_clone_that_is_promoted_during_the_watch_is_found() {
     };
     let (ended, ()) = Box::pin(futures::future::join(world.promote_with(&mut replica, &options), meanwhile)).await;
     says(&ended.unwrap_err(), &[OTHER, "a copy of this data directory"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeat_finds_the_cluster_of_a_clone() {
+    let (world, options, monitor) = (World::new(), options(false), Watched::new().monitor);
+    world.archived(world.work(2)).await;
+    let archive = world.archive();
+    promotion::record(&archive, &options, &monitor).await.unwrap();
+    archive.record_successor(THIRD).await.unwrap();
+    assert!(promotion::refuse_other_successors(&archive, THIRD, &options, &monitor).await.unwrap());
+    archive.record_successor(OTHER).await.unwrap();
+    says(&promotion::refuse_other_successors(&archive, THIRD, &options, &monitor).await.unwrap_err(), &[OTHER]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -86,7 +86,7 @@ pub(super) async fn run(args: PromoteArgs, format: Format) -> Result<Exit, Failu
     };
     if !finished.progress.is_recorded && finished.progress.end.is_some() {
         output::say(
-            "warning: the archive has no record of this promotion, so a second one would pass; run this command again once the \
+            "warning: the archive has no full record of this promotion, so a second one may pass; run this command again once the \
              store is back, even while the node runs",
         );
     }
@@ -107,7 +107,7 @@ async fn promote(args: &PromoteArgs, monitor: &Monitor) -> Result<Finished, Fail
         let promoted = promotion::promote(&archive, &mut standby, &options, check, monitor).await;
         promoted.map_err(|error| refused(error, standby.progress()))
     };
-    let progress = match promoted.await {
+    let mut progress = match promoted.await {
         Ok(progress) => progress,
         Err(failure) => {
             standby.abandon();
@@ -117,9 +117,12 @@ async fn promote(args: &PromoteArgs, monitor: &Monitor) -> Result<Finished, Fail
     let mut options = RestoreOptions::default();
     options.now = args.now;
     options.handed_over = progress.end.as_ref().is_some_and(|end| end.cause == Cause::Seal);
-    let finished = standby.finish(&progress, &options)?;
-    if progress.is_recorded {
-        record_successor(&store, &finished).await;
+    // Until the archive also names the new cluster, a repeat has work to do.
+    let is_claimed = std::mem::take(&mut progress.is_recorded);
+    let mut finished = standby.finish(&progress, &options)?;
+    if is_claimed && record_successor(&store, &finished).await {
+        finished.progress.is_recorded = true;
+        mark_recorded(args);
     }
     if !options.handed_over {
         output::say(
@@ -149,8 +152,10 @@ async fn repeat(args: &PromoteArgs, mut finished: Finished, monitor: &Monitor) -
         (options.store_timeout, options.ignore_promotion) = (Duration::ZERO, true);
         finished.progress.is_recorded = promotion::record(&archive, &options, monitor).await.unwrap_or(false);
     } else if promotion::record(&archive, &options, monitor).await.map_err(|error| refused(error, None))? {
+        if !record_successor(&store, &finished).await {
+            return Ok(finished);
+        }
         finished.progress.is_recorded = true;
-        record_successor(&store, &finished).await;
         let alone = promotion::refuse_other_successors(&archive, &finished.cluster.cluster_id, &options, monitor).await;
         let is_alone = alone.map_err(|error| refused(error, None))?;
         output::say("the archive now records that its cluster was replaced");
@@ -161,19 +166,29 @@ async fn repeat(args: &PromoteArgs, mut finished: Finished, monitor: &Monitor) -
             ));
         }
         // This comes last, so that a check that has failed is repeated.
-        if is_alone && let Err(error) = Standby::mark_recorded(&args.data_dir) {
-            output::say(format!("warning: {error}"));
+        if is_alone {
+            mark_recorded(args);
         }
     }
     Ok(finished)
 }
 
-/// The promotion stands without this record, which only tells its cluster from unrelated ones.
-async fn record_successor(store: &Store, finished: &Finished) {
-    let archive = Archive::of(store, &finished.progress.cluster_id);
-    if let Err(error) = archive.record_successor(&finished.cluster.cluster_id).await {
+fn mark_recorded(args: &PromoteArgs) {
+    if let Err(error) = Standby::mark_recorded(&args.data_dir) {
         output::say(format!("warning: {error}"));
     }
+}
+
+/// The promotion stands without this record, which tells its cluster from unrelated ones and stops a clone.
+async fn record_successor(store: &Store, finished: &Finished) -> bool {
+    let archive = Archive::of(store, &finished.progress.cluster_id);
+    let record = async || archive.record_successor(&finished.cluster.cluster_id).await;
+    let mut recorded = record().await;
+    // Keys that may write only `PROMOTED` must not hold up the promotion.
+    if matches!(recorded, Err(Error::Store(_))) {
+        recorded = Box::pin(Patience::new(Duration::from_secs(30), &Monitor::new(|_| {})).retry(record)).await;
+    }
+    recorded.inspect_err(|error| output::say(format!("warning: {error}"))).is_ok()
 }
 
 /// Why a promotion was refused, and what can be done with the state that it has.
