@@ -4,6 +4,7 @@
 //! - [`args`]: the command line;
 //! - [`broker`]: the interface of a broker; [`rail`], `nats` and `rabbitmq` implement it;
 //! - [`process`]: the process of a node, with its ports and its log; [`disk`]: the disk that all of them share;
+//!   [`scheduling`]: its CPU time and context switches;
 //! - [`deadline`]: the limits on all waits;
 //! - [`measure`]: what is measured of each broker; [`growth`] and [`neighbours`]: what is measured of Ticketrail alone;
 //! - [`flash_sale`]: ten minutes of overload, with a check of each order;
@@ -33,6 +34,7 @@ mod process;
 mod rabbitmq;
 mod rail;
 mod restate;
+mod scheduling;
 mod table;
 
 use std::process::ExitCode;

@@ -15,6 +15,7 @@ use crate::broker::{Broker, CLIENTS, NODES, through};
 use crate::deadline::{self, until_ok, within};
 use crate::disk;
 use crate::process::{Process, Usage};
+use crate::scheduling::Scheduling;
 use crate::table::{Run, median};
 
 /// Messages a second while a leader is killed.
@@ -24,7 +25,8 @@ const FAILOVER_RATE: u32 = 300;
 pub(crate) async fn all(mut broker: impl Broker, args: &Args) -> anyhow::Result<Run> {
     let load = args.load();
     // Latencies come first. The compactions after another measurement would distort them.
-    let latencies = latencies(&broker, args).await?;
+    let mut latencies = latencies(&broker, args).await?;
+    latencies.extend(entry_cost(&mut broker, args).await.context("the cost of an entry")?);
     if args.latency {
         return Ok(latencies);
     }
@@ -94,6 +96,20 @@ async fn latencies(broker: &impl Broker, args: &Args) -> anyhow::Result<Run> {
         ("one call p99 ms", calls.ms(0.99)),
     ]);
     Ok(run)
+}
+
+/// What all nodes spend on a message that has a log entry to itself, their background work included.
+async fn entry_cost(broker: &mut impl Broker, args: &Args) -> anyhow::Result<Run> {
+    let low = Load { rate: Some(args.rate), warm_up: Duration::ZERO, ..args.load() };
+    let nodes: Vec<u32> = broker.nodes().iter().map(Process::id).collect();
+    let before = Scheduling::of(nodes.clone())?;
+    let sent = broker.run(low, 1, 0).await?.enqueue.messages;
+    let cost = Scheduling::of(nodes)?.since(&before);
+    broker.run(Load::of_messages(args.size, sent), 0, CLIENTS).await?;
+    Ok(vec![
+        ("one entry: processor µs", cost.cpu_micros / sent as f64),
+        ("one entry: context switches", cost.switches / sent as f64),
+    ])
 }
 
 /// Sends with one call for each message, and then empties the queue.

@@ -35,6 +35,11 @@ impl Process {
         let _ = self.child.wait();
     }
 
+    /// Its id.
+    pub(crate) fn id(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Starts it again after a kill.
     pub(crate) fn restart(&mut self) -> anyhow::Result<()> {
         self.child = self.command.spawn().with_context(|| format!("start {:?}", self.command))?;
