@@ -16,7 +16,7 @@ use ticketrail_history::format::QueueName;
 /// The first byte of a timer's key; then come its time, its kind, and the queue or saga.
 const TIMER: u8 = b't';
 /// The kinds of timers that belong to a queue, that of a redrive, and those that belong to a saga.
-const OF_QUEUES: std::ops::RangeInclusive<u8> = 1..=5;
+const OF_QUEUES: [u8; 6] = [1, 2, 3, 4, 5, 19];
 const REDRIVE: u8 = 15;
 const OF_SAGAS: std::ops::RangeInclusive<u8> = 9..=11;
 /// The kinds of the timer of a key, and of the one that moves the heads of lanes. How many of these there are is not a rule of

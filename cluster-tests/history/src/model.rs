@@ -164,6 +164,8 @@ pub struct Model {
     credit_in_doubt: bool,
     /// Whether an update of a queue reviews its held keys.
     reviews_keys: bool,
+    /// Whether new dedup ids share their timers.
+    shares_dedup_timers: bool,
     /// Queues that this request has looked at.
     touched: Vec<u64>,
     /// Queues made by a commit that is all or nothing, while it is carried out; `None`: none is.
@@ -309,6 +311,7 @@ impl Model {
             Command::Note => Ok(Applied::Noted),
             Command::Format { f } => {
                 self.reviews_keys |= *f >= 12;
+                self.shares_dedup_timers |= *f >= 12;
                 if *f >= 4 {
                     self.busy_rates_after.get_or_insert(self.clock.cluster);
                 }

@@ -165,6 +165,8 @@ features! {
     RoutineAudit = 12,
     /// Lockers, in which the console keeps its sign-ins.
     Lockers = 12,
+    /// Dedup ids share their timers, and an ack within the window leaves the id's record as it is.
+    LightDedupIds = 12,
 }
 
 impl Feature {

@@ -33,6 +33,7 @@ use crate::dependency::record::DependencyRecord;
 use crate::queue::cause::CauseRecord;
 use crate::queue::counters::QueueRecord;
 use crate::queue::dedup::DedupRecord;
+use crate::queue::dedup_timers;
 use crate::queue::group::GroupRecord;
 use crate::queue::lanes::ReturnRecord;
 use crate::queue::lease::LeaseRecord;
@@ -45,6 +46,7 @@ use crate::schedule::record::ScheduleRecord;
 use crate::singleton::record::SingletonRecord;
 use crate::state::header::Header;
 use crate::state::view::MemView;
+use crate::time::timer::Timer;
 use crate::topic::TopicRecord;
 use crate::topic::counters::TopicCounters;
 use crate::topic::event_id::EventIdRecord;
@@ -133,6 +135,8 @@ struct Image {
     bodies: BTreeMap<u64, usize>,
     /// Keys of the timers.
     timers: Vec<Bytes>,
+    /// The dedup ids in shared timers, each with its timer.
+    timed_ids: BTreeSet<(Timer, String)>,
     session_timers: BTreeMap<u64, Vec<u64>>,
     sessions: BTreeMap<u64, crate::session::SessionRecord>,
     outcomes: BTreeMap<At, crate::session::outcomes::OutcomesRecord>,
@@ -239,7 +243,13 @@ impl Image {
                 b'b' => {
                     image.bodies.insert(number(key, 0)?, value.len());
                 }
-                b't' | b'Z' => image.timers.push(key.clone()),
+                b't' | b'Z' => {
+                    image.timers.push(key.clone());
+                    if let Some(timer @ Timer::DedupWindows { .. }) = Timer::parse(key) {
+                        let ids = dedup_timers::ids(key, value).map_err(|fault| fault.to_string())?;
+                        image.timed_ids.extend(ids.into_iter().map(|id| (timer, id)));
+                    }
+                }
                 b'y' => image.session_timers.entry(number(key, 0)?).or_default().push(number(key, 1)?),
                 b'e' => {
                     image.sessions.insert(number(key, 0)?, read(key, value)?);

@@ -89,7 +89,7 @@ pub const TTL_MAX_MS: u64 = 366 * DAY_MS;
 pub const DEDUP_WINDOW_DEFAULT_MS: u64 = HOUR_MS;
 /// The longest dedup window.
 pub const DEDUP_WINDOW_MAX_MS: u64 = 30 * DAY_MS;
-/// Dedup ids that a queue remembers: each costs two small records.
+/// Dedup ids that a queue remembers: each costs a small record, and its part of a timer.
 pub const DEDUP_IDS: u64 = 100_000_000;
 /// The same before entry format 11.
 pub(crate) const DEDUP_IDS_BEFORE_FORMAT_11: u64 = 10_000_000;

@@ -10,6 +10,7 @@ pub(crate) mod create;
 pub(crate) mod credit;
 pub(crate) mod dead_letter;
 pub(crate) mod dedup;
+pub(crate) mod dedup_timers;
 pub(crate) mod delete;
 pub(crate) mod enqueue;
 pub(crate) mod finish;

@@ -27,7 +27,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut machine = Self { view: MemView::new(), index: 0, now: MORNING, effects: Vec::new() };
         machine.does(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), restored_ms: 0 }));
         machine

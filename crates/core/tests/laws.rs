@@ -8,6 +8,7 @@ use crate::harness::{Machine, Replies, conserved, equal};
 use crate::situations::enqueues;
 use crate::story::{
     Act, Memory, Scene, commit, held_story, keyed_story, plain_act, scene, story, story_with_keys, turn_clock,
+    upgraded_keyed_story,
 };
 use proptest::prelude::*;
 use proptest::strategy::ValueTree;
@@ -96,6 +97,12 @@ proptest! {
     /// What a duplicate is told of the first message is explained too, whatever became of that.
     #[test]
     fn the_model_explains_every_duplicate(whole in keyed_story(60)) {
+        let (mut machine, _) = told(&whole).map_err(TestCaseError::fail)?;
+        finish(&mut machine).map_err(TestCaseError::fail)?;
+    }
+
+    #[test]
+    fn the_model_explains_every_duplicate_across_an_upgrade(whole in upgraded_keyed_story(60)) {
         let (mut machine, _) = told(&whole).map_err(TestCaseError::fail)?;
         finish(&mut machine).map_err(TestCaseError::fail)?;
     }

@@ -5,6 +5,7 @@
 mod admission;
 mod audit;
 mod bounded;
+mod dedup;
 mod fair;
 mod first_release;
 mod golden;

@@ -160,7 +160,7 @@ impl Model {
         if ended.is_none() || now >= known.until {
             queue.forget(dedup);
             queue.head.changed = true;
-            self.timers.drop(Timer::dedup(known.until, known.id), now);
+            self.drop_dedup_timer(&known);
         }
         Ok(())
     }

@@ -133,9 +133,9 @@ impl Model {
         let (seq, id) = self.arrive(at, message, due, true)?;
         if !more.dd.is_empty() {
             let until = now + window;
-            let dedup = Dedup { id, until, ended: None };
+            let dedup = Dedup { id, until, ended: None, shares_timer: self.shares_dedup_timers };
             self.queue_mut(at)?.remember(&more.dd, dedup);
-            self.timers.set(Timer::dedup(until, id));
+            self.timers.set(Timer::dedup(&dedup));
         }
         Ok(EnqueueOutcome::In { id, seq, at: due, dup: None })
     }
@@ -158,7 +158,7 @@ impl Model {
         let now = self.clock.cluster;
         let Some(known) = self.queue_mut(at)?.dedup.get(dd).copied() else { return Ok(None) };
         if known.ended.is_some() && now >= known.until {
-            self.timers.drop(Timer::dedup(known.until, known.id), now);
+            self.drop_dedup_timer(&known);
             self.queue_mut(at)?.forget(dd);
             return Ok(None);
         }

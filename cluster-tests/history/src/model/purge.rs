@@ -49,7 +49,7 @@ impl Model {
         let n = queue.head.stats.depth();
         let outcomes = queue.outcomes.values().map(|outcome| Timer::done(outcome.until, outcome.id));
         self.timers.doubt(outcomes, self.clock.cluster);
-        let dedup = queue.dedup.values().map(|known| Timer::dedup(known.until, known.id));
+        let dedup = queue.dedup.values().map(Timer::dedup);
         self.timers.doubt(dedup, self.clock.cluster);
         self.gone(id, queue.messages.iter().map(|(sequence, message)| (*sequence, message.clone())).collect())?;
         Ok(Applied::Removed { n })
@@ -73,7 +73,7 @@ impl Model {
                 if let Some(known) = home.dedup.get(dedup).copied().filter(|known| known.id == message.id) {
                     home.forget(dedup);
                     home.head.changed = true;
-                    timers.push(Timer::dedup(known.until, known.id));
+                    timers.push(Timer::dedup(&known));
                 }
             }
             self.timers.doubt(timers.into_iter(), self.clock.cluster);

@@ -118,6 +118,8 @@ pub(crate) enum Line {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Dedup {
     pub(crate) id: MessageId,
+    /// Whether its timer is also that of other ids.
+    pub(crate) shares_timer: bool,
     /// When its window is over.
     pub(crate) until: u64,
     /// How its message ended here, if it has; one that is a dead letter may have ended there since.

@@ -1,6 +1,7 @@
 //! What becomes of itself with time: messages that are due or expire, pauses that end, dedup ids and outcomes that are
 //! kept no longer, sessions that idle, keys that have credit again.
 
+use super::queue::Dedup;
 use super::undo::SortedUndo;
 use super::{Model, State, Step, Stop, unexpected, wrong};
 use crate::format::{Applied, MessageId};
@@ -13,6 +14,9 @@ const FILLS: usize = 400;
 const LAZY: u64 = 600_000;
 /// The kind of a key's timer, among those that are fired ahead.
 const KEY_KIND: u8 = 16;
+/// The kind of a timer that dedup ids share, and of how many messages in a row they may be.
+const SHARED_KIND: u8 = 19;
+const SHARING: u64 = 8;
 
 /// What a timer is for. Those of one millisecond fire in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -24,6 +28,8 @@ enum What {
     Done,
     /// Each key has its own. A tick does not count them.
     Key,
+    /// For the dedup ids of several messages. Its sequence is theirs, divided by [`SHARING`].
+    SharedDedup,
 }
 
 /// A timer on cluster time. Those of the same time fire in order of kind, queue, lane and sequence.
@@ -51,8 +57,17 @@ impl Timer {
     }
 
     /// The end of the window of a dedup id, by the place of birth of its message.
-    pub(crate) fn dedup(due: u64, id: MessageId) -> Self {
+    pub(crate) fn dedup(&Dedup { id, until: due, shares_timer, .. }: &Dedup) -> Self {
+        if shares_timer {
+            return Self { due, what: What::SharedDedup, queue: id.queue, lane: 0, sequence: id.sequence / SHARING };
+        }
         Self { due, what: What::Dedup, queue: id.queue, lane: birth_lane(id), sequence: id.sequence }
+    }
+
+    /// The messages whose dedup ids it may be for.
+    fn sequences(&self) -> std::ops::Range<u64> {
+        let count = if self.what == What::SharedDedup { SHARING } else { 1 };
+        self.sequence * count..(self.sequence + 1) * count
     }
 
     /// The end of the time for which an outcome is kept, by the place of birth of its message.
@@ -120,6 +135,18 @@ impl Timers {
 }
 
 impl Model {
+    /// A dedup id is forgotten. Its timer goes with the last id that needs it, unless that of a purged message may still be in it.
+    pub(super) fn drop_dedup_timer(&mut self, forgotten: &Dedup) {
+        let timer = Timer::dedup(forgotten);
+        let is_needed = self.queues.get(&timer.queue).is_some_and(|queue| {
+            let mut known = timer.sequences().filter_map(|sequence| queue.dedup.get(queue.dedup_of.get(&sequence)?));
+            known.any(|known| Timer::dedup(known) == timer)
+        });
+        if !(forgotten.shares_timer && (is_needed || self.timers.set.get(&timer) == Some(&true))) {
+            self.timers.drop(timer, self.clock.cluster);
+        }
+    }
+
     /// Carries out a tick.
     pub(super) fn tick(&mut self, told: Option<&Applied>) -> Step<Applied> {
         let now = self.clock.cluster;
@@ -184,6 +211,7 @@ impl Model {
                 continue;
             }
             let what = usize::from(kind).checked_sub(1).and_then(|at| KINDS.get(at));
+            let what = what.or((kind == SHARED_KIND).then_some(&What::SharedDedup));
             let Some(&what) = what.filter(|_| due <= self.clock.cluster) else {
                 let text = format!("expected a timer that is due, but one of kind {kind} for {due} has fired");
                 return wrong("nothing is early", text);
@@ -203,7 +231,13 @@ impl Model {
         let doubtful = due.iter().filter(|(_, doubtful)| *doubtful).count();
         let unseen = self.timers.unseen.iter().filter(|(from, _)| *from <= now).count();
         self.timers.unseen.retain(|(_, to)| *to > now);
-        let room = FILLS.saturating_sub(self.done_in_entry);
+        // A shared timer writes up to twice as much as the others.
+        let mut filled = self.done_in_entry;
+        let fits = |(timer, _): &&(Timer, bool)| {
+            filled += if timer.what == What::SharedDedup { 2 } else { 1 };
+            filled <= FILLS
+        };
+        let room = due.iter().take_while(fits).count();
         let least = if more && all > room { room } else { all }.saturating_sub(doubtful);
         let most = (all + unseen).min(TICK);
         if !(least..=most).contains(&told) || (due.len() > TICK && !more) {
@@ -262,14 +296,16 @@ impl Model {
                     self.end_expired(at, sequence)?;
                 }
             }
-            What::Dedup => {
-                let dedup = queue.dedup_of.get(&sequence).cloned();
-                let known = dedup.as_ref().and_then(|dedup| queue.dedup.get(dedup));
-                if let Some(dedup) = dedup
-                    && known.is_some_and(|known| known.until == due && known.ended.is_some())
-                {
-                    queue.forget(&dedup);
-                    queue.head.changed = true;
+            What::Dedup | What::SharedDedup => {
+                for sequence in timer.sequences() {
+                    let dedup = queue.dedup_of.get(&sequence).cloned();
+                    let known = dedup.as_ref().and_then(|dedup| queue.dedup.get(dedup));
+                    if let Some(dedup) = dedup
+                        && known.is_some_and(|known| Timer::dedup(known) == timer && known.ended.is_some())
+                    {
+                        queue.forget(&dedup);
+                        queue.head.changed = true;
+                    }
                 }
             }
             What::Done => {

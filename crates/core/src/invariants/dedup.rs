@@ -13,6 +13,10 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
         }
         let origin = (record.place.queue, record.place.sequence);
         let at = image.moved.get(&origin).map_or(origin, |place| (place.queue, place.sequence));
+        // An ack after the window forgets the id, so only one within it leaves no trace.
+        if record.is_light && !record.finished && !record.over && at == origin && !image.messages.contains_key(&at) {
+            continue;
+        }
         let is_this = |message: &MessageRecord| message.dedup_id == *id && message.dead_letter.is_some() == is_dead;
         if image.messages.get(&at).is_none_or(|(_, message)| !is_this(message)) {
             return Err(format!(

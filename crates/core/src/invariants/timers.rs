@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::Image;
+use crate::queue::dedup_timers;
 use crate::time::timer::Timer;
 
 pub(super) fn check(image: &Image) -> Result<(), String> {
@@ -26,6 +27,8 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
             Timer::DedupWindow { due, place } => windows.insert((place.queue.0, place.sequence, due)),
             Timer::RetainedOutcome { due, place } => outcomes.insert((place.queue.0, place.sequence, due)),
             Timer::EventId { due, topic, number } => event_ids.insert((topic, number, due)),
+            // `Image` has its ids.
+            Timer::DedupWindows { .. } => continue,
             // See the invariants of sagas, of causes and of keys.
             Timer::SagaDeadline { .. }
             | Timer::SagaWait { .. }
@@ -54,7 +57,11 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
     }
     for ((queue, id), record) in &image.dedups {
         let due = (record.place.queue, record.place.sequence, record.until_ms);
-        if image.queues.contains_key(queue) && !record.over && !windows.contains(&due) {
+        let has_timer = match record.place.place().filter(|_| record.is_light) {
+            Some(place) => image.timed_ids.contains(&(dedup_timers::timer(place, record.until_ms), id.clone())),
+            None => windows.contains(&due),
+        };
+        if image.queues.contains_key(queue) && !record.over && !has_timer {
             return Err(format!(
                 "the dedup id {id:?} of queue {queue} is kept until {}, but has no timer",
                 record.until_ms

@@ -1,18 +1,22 @@
 //! Dedup ids: a queue remembers a producer's own key until its window is over and its message is finished
 //! (docs/semantics.md "Dedup ids"). The record stays in the queue of the enqueue, also if the message becomes a dead
 //! letter. Then the id is remembered as long as the dead letter exists.
+//!
+//! Ids are often random, so to read a record costs more than all the rest of an ack. Most acks therefore leave it as it is: if the
+//! message of a *light* record is gone without another end being noted, it was acked.
 
 use std::collections::BTreeSet;
 
 use crate::empty::Empty;
 use crate::fault::Fault;
+use crate::feature::Feature;
 use crate::first_release::rules::Rules;
 use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::planted::{Bug, is_planted};
 use crate::query::{DeadReason, MessageState};
-use crate::queue::message::StoredMessage;
-use crate::queue::{index, message};
+use crate::queue::message::{MessageRecord, StoredMessage};
+use crate::queue::{dedup_timers, index, message};
 use crate::state::Txn;
 use crate::time::timer::Timer;
 
@@ -81,6 +85,9 @@ pub(crate) struct DedupRecord {
     /// How the message has finished.
     #[prost(enumeration = "Ended", tag = "5")]
     pub ended: i32,
+    /// Whether it has a shared timer, and an ack may have left it unfinished.
+    #[prost(bool, tag = "6")]
+    pub is_light: bool,
 }
 
 pub(crate) fn dedup_key(queue: QueueId, id: &str) -> Key {
@@ -123,6 +130,7 @@ pub(crate) fn unless_free(
     stored: Option<DedupRecord>,
 ) -> Result<Option<DedupRecord>, Fault> {
     let Some(record) = stored else { return Ok(None) };
+    let record = with_implied_ack(txn, record)?;
     let is_free = if record.finished {
         let is_over = txn.header.cluster_ms >= record.until_ms;
         is_over || Ended::of(&record)? == Ended::DeadLettered && !exists(txn, queue, &record)?
@@ -130,6 +138,22 @@ pub(crate) fn unless_free(
         was_purged(txn, queue, &record)?
     };
     Ok((!is_free).then_some(record))
+}
+
+/// Whether an ack of this message need not be noted in the record of its dedup id. The timer will still find that record.
+pub(crate) fn is_ack_implied(txn: &Txn<'_>, message: &MessageRecord) -> bool {
+    message.origin.is_none() && txn.header.cluster_ms < message.dedup_until_ms && !is_planted(Bug::DedupForgotten)
+}
+
+/// The record as it would be if each ack were noted. A purged message is stored until the sweep, which also frees its id.
+fn with_implied_ack(txn: &Txn<'_>, record: DedupRecord) -> Result<DedupRecord, Fault> {
+    if record.finished || !record.is_light {
+        return Ok(record);
+    }
+    let origin = message::place(&record.place, &keys::queue(QueueId(record.place.queue)))?;
+    let is_stored = txn.overlay.get(&keys::message(origin))?.is_some()
+        || txn.overlay.get(&keys::moved(origin.queue, origin.sequence))?.is_some();
+    Ok(DedupRecord { finished: !is_stored, ..record })
 }
 
 /// Whether the unfinished message of a dedup id was purged. One that came back from a dead-letter queue has a new sequence, which
@@ -175,16 +199,29 @@ pub(crate) fn stored(txn: &Txn<'_>, queue: QueueId, id: &str) -> Result<Option<D
     txn.record("a dedup id", &keys::dedup(queue, id))
 }
 
+/// When the window of an id ends that this queue gets now.
+fn window_end(txn: &mut Txn<'_>, queue: QueueId) -> Result<u64, Fault> {
+    let window_ms = txn.existing_queue(queue)?.config.dedup_window_ms();
+    Ok(txn.header.cluster_ms.saturating_add(window_ms))
+}
+
+/// What a new message of this queue keeps as the end of its id's window; 0: nothing.
+pub(crate) fn known_end(txn: &mut Txn<'_>, queue: QueueId) -> Result<u64, Fault> {
+    if txn.header.has(Feature::LightDedupIds) { window_end(txn, queue) } else { Ok(0) }
+}
+
 /// Remembers the dedup id of a message that has just been enqueued at `place`. `is_new`: the id has no record.
 pub(crate) fn remember(txn: &mut Txn<'_>, place: Place, id: &str, is_new: bool) -> Result<(), Fault> {
+    let (until_ms, is_light) = (window_end(txn, place.queue)?, txn.header.has(Feature::LightDedupIds));
     let queue = txn.queue_mut(place.queue)?;
-    let window_ms = queue.config.dedup_window_ms();
     if is_new {
         queue.record.dedup_ids = queue.record.dedup_ids.saturating_add(1);
     }
-    let until_ms = txn.header.cluster_ms.saturating_add(window_ms);
-    let record = DedupRecord { place: place.into(), until_ms, ..DedupRecord::default() };
+    let record = DedupRecord { place: place.into(), until_ms, is_light, ..DedupRecord::default() };
     txn.put(keys::dedup(place.queue, id), &record);
+    if is_light {
+        return dedup_timers::add(txn, dedup_timers::timer(place, until_ms), id);
+    }
     index::set_timer_for(txn, Timer::DedupWindow { due: until_ms, place }, id.as_bytes().to_vec());
     Ok(())
 }
@@ -203,8 +240,10 @@ pub(crate) fn finish(txn: &mut Txn<'_>, id: &str, origin: PlaceRecord, ended: En
 /// The message with this origin was cancelled or purged: its dedup id is free.
 pub(crate) fn free(txn: &mut Txn<'_>, id: &str, origin: PlaceRecord) -> Result<(), Fault> {
     let Some((queue, record)) = of(txn, id, origin)? else { return Ok(()) };
-    if let Some(place) = origin.place() {
-        index::drop_timer(txn, Timer::DedupWindow { due: record.until_ms, place });
+    match origin.place() {
+        Some(place) if record.is_light => dedup_timers::remove(txn, dedup_timers::timer(place, record.until_ms), id)?,
+        Some(place) => index::drop_timer(txn, Timer::DedupWindow { due: record.until_ms, place }),
+        None => {}
     }
     forget(txn, queue, id)
 }
@@ -258,10 +297,28 @@ pub(crate) fn resume(txn: &mut Txn<'_>, id: &str, origin: PlaceRecord) -> Result
     Ok(())
 }
 
-/// The window of a dedup id is over. The id is forgotten, or remembered until its message has finished.
+/// The timer of a single dedup id has fired.
 pub(crate) fn fire(txn: &mut Txn<'_>, origin: Place, id: &str) -> Result<(), Fault> {
     let Some((queue, record)) = of(txn, id, PlaceRecord::from(origin))? else { return Ok(()) };
-    if record.finished || was_purged(txn, queue, &record)? {
+    end_window(txn, queue, id, record)
+}
+
+/// A shared timer has fired. An id may belong to a newer message by now, whose window ends at another time.
+pub(crate) fn fire_all(txn: &mut Txn<'_>, queue: QueueId, due: u64, ids: &[String]) -> Result<(), Fault> {
+    if txn.queue(queue)?.is_none() {
+        return Ok(());
+    }
+    for id in ids {
+        if let Some(record) = stored(txn, queue, id)?.filter(|record| record.until_ms == due) {
+            end_window(txn, queue, id, record)?;
+        }
+    }
+    Ok(())
+}
+
+/// The window of a dedup id is over. The id is forgotten, or remembered until its message has finished.
+fn end_window(txn: &mut Txn<'_>, queue: QueueId, id: &str, record: DedupRecord) -> Result<(), Fault> {
+    if with_implied_ack(txn, record)?.finished || was_purged(txn, queue, &record)? {
         return forget(txn, queue, id);
     }
     txn.put(keys::dedup(queue, id), &DedupRecord { over: true, ..record });

@@ -151,6 +151,7 @@ pub(crate) fn run(
         let record = &mut txn.queue_mut(id)?.record;
         record.over_bound = record.over_bound.saturating_add(1);
     }
+    let dedup_until_ms = if part.dedup_id.is_empty() { 0 } else { dedup::known_end(txn, id)? };
     let (body, content) = store_content(txn, content);
     let message = MessageRecord {
         enqueued_at_ms: now,
@@ -158,6 +159,7 @@ pub(crate) fn run(
         body,
         group: part.group.clone(),
         dedup_id: part.dedup_id.clone(),
+        dedup_until_ms,
         expires_at_ms,
         retry: part.retry,
         dead_letter_queue: part.dead_letter_queue.clone(),

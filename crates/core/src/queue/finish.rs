@@ -56,6 +56,7 @@ pub(crate) fn follow_up(
         let (id, origin) = (&message.dedup_id, message.origin_or(place));
         match cause {
             Cause::Cancelled | Cause::Purged => dedup::free(txn, id, origin)?,
+            Cause::Acked if dedup::is_ack_implied(txn, message) => {}
             Cause::Acked => dedup::finish(txn, id, origin, Ended::Acked)?,
             Cause::MovedOut => dedup::finish(txn, id, origin, Ended::DeadLettered)?,
             Cause::Expired => dedup::finish(txn, id, origin, Ended::Expired)?,

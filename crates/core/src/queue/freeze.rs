@@ -125,6 +125,7 @@ pub(crate) fn stops_timer(txn: &mut Txn<'_>, kind: TimerKind, key: &[u8], value:
                 Timer::MessageDue { .. }
                 | Timer::Resume { .. }
                 | Timer::DedupWindow { .. }
+                | Timer::DedupWindows { .. }
                 | Timer::EventId { .. }
                 | Timer::KeyDue { .. }
                 | Timer::KeyReview { .. }

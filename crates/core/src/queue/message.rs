@@ -150,6 +150,9 @@ pub(crate) struct MessageRecord {
     /// The [rank](crate::queue::step_order) of a saga's step or undo.
     #[prost(uint32, optional, tag = "23")]
     pub rank: Option<u32>,
+    /// Until when its dedup id is remembered anyway, on cluster time; 0: only the id's record knows.
+    #[prost(uint64, tag = "24")]
+    pub dedup_until_ms: u64,
 }
 
 /// What changes of a message. A message that was never returned, delayed, blocked or moved has none.

@@ -121,6 +121,14 @@ impl<'v> Overlay<'v> {
         self.change(InlineKey::new(&key), Some(value.into()));
     }
 
+    /// The same, but only `counted` bytes go towards the limits on writes. It is for a small record that is written again for each of its
+    /// parts.
+    pub(crate) fn put_part(&mut self, key: Key, value: impl Into<Bytes>, counted: usize) {
+        let bytes = self.bytes.saturating_add(counted);
+        self.put(key, value);
+        self.bytes = bytes;
+    }
+
     /// Removes `key`.
     pub(crate) fn delete(&mut self, key: Key) {
         self.change(InlineKey::new(&key), None);
@@ -198,7 +206,7 @@ impl<'v> Overlay<'v> {
         self.changes.len()
     }
 
-    /// An upper bound of the bytes that the changes write.
+    /// An upper bound of the bytes that the changes write, apart from what `put_part` leaves out.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

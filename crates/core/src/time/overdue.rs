@@ -68,6 +68,7 @@ fn owner(view: &dyn View, kind: TimerKind, key: &[u8]) -> Result<TimerOwner, Fau
                 | Timer::RetainedOutcome { place, .. } => return Ok(TimerOwner::Queue(place.queue.0)),
                 Timer::Resume { queue, .. }
                 | Timer::Redrive { queue, .. }
+                | Timer::DedupWindows { queue, .. }
                 | Timer::KeyDue { queue, .. }
                 | Timer::KeyReview { queue, .. }
                 | Timer::LaneHeads { queue, .. } => return Ok(TimerOwner::Queue(queue.0)),

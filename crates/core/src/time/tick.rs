@@ -9,7 +9,8 @@ use crate::keys::{self, Key, Tag};
 use crate::limits::TickShare;
 use crate::planted::{Bug, is_planted};
 use crate::queue::{
-    dedup, freeze, group_move, key, message_ttl, pause_and_close, redrive, retained_outcomes, retry, sweep,
+    dedup, dedup_timers, freeze, group_move, key, message_ttl, pause_and_close, redrive, retained_outcomes, retry,
+    sweep,
 };
 use crate::reply::Answered;
 use crate::session::request_token;
@@ -143,6 +144,7 @@ fn fire_timer(txn: &mut Txn<'_>, key: &[u8], value: &[u8]) -> Result<(), Fault> 
         Timer::Resume { due, queue } => pause_and_close::fire_resume(txn, queue, due),
         Timer::MessageTtl { due, place } => message_ttl::fire(txn, place, due),
         Timer::DedupWindow { place, .. } => dedup::fire(txn, place, text(key, value)?),
+        Timer::DedupWindows { due, queue, .. } => dedup::fire_all(txn, queue, due, &dedup_timers::ids(key, value)?),
         Timer::RetainedOutcome { place, .. } => retained_outcomes::fire(txn, place, value),
         Timer::EventId { topic, number, .. } => event_id::fire(txn, topic, number, text(key, value)?),
         Timer::Redrive { due, queue } => redrive::run::fire(txn, queue, due),

@@ -14,6 +14,8 @@ pub(crate) enum Timer {
     MessageTtl { due: u64, place: Place },
     /// The window of a dedup id is over. The place is its message's origin; the timer's value is the id.
     DedupWindow { due: u64, place: Place },
+    /// The same for several ids of a queue, which are the timer's value. The number tells such timers apart.
+    DedupWindows { due: u64, queue: QueueId, number: u64 },
     /// The outcome of the message with this origin need not be kept any longer.
     RetainedOutcome { due: u64, place: Place },
     /// The window of the id of a topic's nth event is over. The timer's value is the id.
@@ -47,6 +49,7 @@ const REDRIVE: u8 = 15;
 const KEY_DUE: u8 = 16;
 const LANE_HEADS: u8 = 17;
 const KEY_REVIEW: u8 = 18;
+const DEDUP_WINDOWS: u8 = 19;
 
 impl Timer {
     /// When it fires, on cluster time.
@@ -56,6 +59,7 @@ impl Timer {
             | Timer::Resume { due, .. }
             | Timer::MessageTtl { due, .. }
             | Timer::DedupWindow { due, .. }
+            | Timer::DedupWindows { due, .. }
             | Timer::RetainedOutcome { due, .. }
             | Timer::EventId { due, .. }
             | Timer::SagaDeadline { due, .. }
@@ -78,6 +82,7 @@ impl Timer {
             | Timer::Resume { .. }
             | Timer::MessageTtl { .. }
             | Timer::DedupWindow { .. }
+            | Timer::DedupWindows { .. }
             | Timer::RetainedOutcome { .. }
             | Timer::EventId { .. }
             | Timer::KeyDue { .. }
@@ -105,6 +110,7 @@ impl Timer {
             Timer::Resume { queue, .. } => return of_queue(RESUME, queue, 0),
             Timer::Redrive { queue, .. } => return of_queue(REDRIVE, queue, 0),
             Timer::KeyDue { queue, number, .. } => return of_queue(KEY_DUE, queue, number),
+            Timer::DedupWindows { queue, number, .. } => return of_queue(DEDUP_WINDOWS, queue, number),
             Timer::LaneHeads { queue, .. } => return of_queue(LANE_HEADS, queue, 0),
             Timer::KeyReview { queue, .. } => return of_queue(KEY_REVIEW, queue, 0),
             Timer::MessageTtl { place, .. } => (MESSAGE_TTL, place),
@@ -144,6 +150,7 @@ impl Timer {
             KEY_REVIEW => Some(Timer::KeyReview { due, queue }),
             MESSAGE_TTL => Some(Timer::MessageTtl { due, place }),
             DEDUP_WINDOW => Some(Timer::DedupWindow { due, place }),
+            DEDUP_WINDOWS => Some(Timer::DedupWindows { due, queue, number: sequence }),
             RETAINED_OUTCOME => Some(Timer::RetainedOutcome { due, place }),
             EVENT_ID => Some(Timer::EventId { due, topic: queue.0, number: sequence }),
             SAGA_DEADLINE => Some(Timer::SagaDeadline { due, saga: queue.0 }),

@@ -7,7 +7,7 @@ use ticketrail_core::command::{
 };
 
 use super::dependencies::{DependencyAct, dependency_act, held_back};
-use super::redrives::redrive_act;
+use super::redrives::{RedriveAct, redrive_act};
 use super::schedules::schedule_act;
 use super::singletons::{fences, singleton_act};
 use super::topics::{event, topic_act};
@@ -407,6 +407,15 @@ pub(crate) fn keyed_story(scenes: usize) -> impl Strategy<Value = Vec<Scene>> {
                 settings.dedup_window_ms = window.or(settings.dedup_window_ms);
             }
         }
+        scenes
+    })
+}
+
+/// The same, in which the cluster soon switches to the newest format. That stores dedup ids in another way.
+pub(crate) fn upgraded_keyed_story(scenes: usize) -> impl Strategy<Value = Vec<Scene>> {
+    (keyed_story(scenes), 0..10_usize).prop_map(|(mut scenes, at)| {
+        let upgrade = Scene { clock: ClockMove::By(0), acts: vec![Act::Redrive(RedriveAct::UseFormat)] };
+        scenes.insert(at.min(scenes.len()), upgrade);
         scenes
     })
 }

@@ -19,7 +19,7 @@ mod schedules;
 mod singletons;
 mod topics;
 
-pub(crate) use chance::{commit, held_story, keyed_story, plain_act, scene, story};
+pub(crate) use chance::{commit, held_story, keyed_story, plain_act, scene, story, upgraded_keyed_story};
 pub(crate) use keys::story_with_keys;
 pub(crate) use schedules::ScheduleAct;
 pub(crate) use singletons::{NewFence, SingletonAct};
