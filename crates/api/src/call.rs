@@ -179,9 +179,14 @@ pub(crate) async fn clock(handle: &Handle, namespace: &str, timeout: Duration) -
 }
 
 /// Whether a receive waits for a queue of this namespace that does not exist. It does if an enqueue would create the queue.
-pub(crate) async fn makes_queues(handle: &Handle, namespace: &str, timeout: Duration) -> Result<bool, Refusal> {
+pub(crate) async fn makes_queues(
+    handle: &Handle,
+    namespace: &str,
+    freshness: Freshness,
+    timeout: Duration,
+) -> Result<bool, Refusal> {
     let query = Query::Namespace(namespace.to_owned());
-    let (answer, _) = ask(handle, query, Freshness::StaleOk, timeout).await?;
+    let (answer, _) = ask(handle, query, freshness, timeout).await?;
     let Answer::Namespaces(found) = answer else { return Err(Refusal::mismatch("a namespace")) };
     Ok(found.first().is_none_or(|info| info.auto_create))
 }

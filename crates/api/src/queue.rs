@@ -26,6 +26,9 @@ use crate::stream::{Closing, Outgoing, consume, produce};
 use crate::transport::{Held, Outbox, Share};
 use crate::wait::Wait;
 
+/// How long a receive from a missing queue waits for the current settings of its namespace. Then it goes on with those of this node.
+const CATCH_UP: Duration = Duration::from_millis(200);
+
 /// The service. It is cheap to clone.
 #[derive(Clone)]
 pub struct QueueApi {
@@ -67,7 +70,15 @@ impl QueueApi {
     /// Whether a receive waits if none of its queues exists.
     pub(crate) async fn waits_for_queues(&self, receive: &Receive, timeout: Duration) -> Result<bool, Refusal> {
         let Some(queue) = receive.queues.first().filter(|_| self.settings.auto_create) else { return Ok(false) };
-        call::makes_queues(&self.handle, &queue.namespace, timeout).await
+        let known = call::makes_queues(&self.handle, &queue.namespace, Freshness::StaleOk, timeout).await?;
+        // A follower is a little behind. That matters only if the queue is missing.
+        let node = self.handle.unguarded();
+        let (found, _) = call::ask(&node, Query::Queue(queue.clone()), Freshness::StaleOk, timeout).await?;
+        if !matches!(found, Answer::Queue(None)) {
+            return Ok(known);
+        }
+        let current = call::makes_queues(&node, &queue.namespace, Freshness::Linearizable, timeout.min(CATCH_UP));
+        Ok(current.await.unwrap_or(known))
     }
 
     /// Counts the deliveries as unsent answers. If there is no room for them, they are released, and this returns `None`.

@@ -87,6 +87,7 @@ pub use query::answer::query as answer;
 pub use query::{Answer, Query};
 pub use reply::{Answered, BreakerChange, Effect, Fault, Outcome, Rejection, Reply};
 pub use saga::events::binding::{event_queues, feeds_saga};
+pub use saga::forecast::ready_after;
 pub use saga::marked::RESENT_HEADER;
 pub use schedule::due::next_schedule;
 pub use schedule::target::{PLANNED_AT_HEADER, SCHEDULE_HEADER};

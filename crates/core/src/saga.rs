@@ -19,6 +19,7 @@ pub(crate) mod events;
 pub(crate) mod excerpts;
 pub(crate) mod expressions;
 pub(crate) mod facts;
+pub(crate) mod forecast;
 pub(crate) mod forget;
 pub(crate) mod give_up;
 pub(crate) mod graph;

@@ -4,7 +4,7 @@ use crate::membership::Peering;
 use crate::raft::RaftSettings;
 use crate::system::clock::Clock;
 use crate::system::random::Random;
-use crate::system::threads::BlockingWork;
+use crate::system::threads::{BlockingWork, RaftRuntime};
 use crate::test_clock::TestClock;
 
 /// The settings of a node.
@@ -46,6 +46,8 @@ pub struct NodeConfig {
     pub peering: Option<Peering>,
     /// Where blocking work runs.
     pub work: BlockingWork,
+    /// Where Raft runs.
+    pub raft_runtime: RaftRuntime,
     /// Where time comes from.
     pub clock: Clock,
     /// Where random bytes come from.
@@ -75,6 +77,7 @@ impl NodeConfig {
             auto_finalize_upgrade: false,
             peering: None,
             work: BlockingWork::default(),
+            raft_runtime: RaftRuntime::default(),
             clock: Clock::default(),
             random: Random::default(),
             test_clock: None,

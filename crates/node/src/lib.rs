@@ -58,7 +58,7 @@ pub use request::status::{Leadership, NodeStatus};
 pub use system::clock::Clock;
 pub use system::disk::Disk;
 pub use system::random::{Random, RandomError};
-pub use system::threads::{BlockingWork, WorkerError};
+pub use system::threads::{BlockingWork, RaftRuntime, WorkerError};
 pub use test_clock::TestClock;
 pub use ticketrail_storage::log::{LogId, LogRecord, Payload};
 pub use ticketrail_storage::metadata::Recovery;

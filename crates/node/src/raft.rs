@@ -1,7 +1,7 @@
 //! Raft: the only folder that uses openraft. The rest of the node uses it through `consensus`.
 //!
-//! - `log`, `state_machine`: openraft's log and state machine, on our stores. `log_retention`: when the state is flushed
-//!   and how much log is kept.
+//! - `log`, `state_machine`: openraft's log and state machine, on our stores. `budget`: limits the entries that are applied
+//!   on Raft's own thread. `log_retention`: when the state is flushed and how much log is kept.
 //! - `network`: sends messages to the other members. `service`: receives theirs. `plausibility`: refuses messages that
 //!   cannot be true. `failover`: replaces a leader whose process has ended. `confirmations`: whether a leader may answer a
 //!   read. `commit_notices`: saves messages that carry only the commit index.
@@ -17,6 +17,7 @@
 
 pub(crate) mod apply_hints;
 pub(crate) mod archived;
+mod budget;
 mod codec;
 mod commit_notices;
 mod confirmations;
@@ -134,6 +135,8 @@ pub(crate) struct Dependencies {
     pub(crate) snapshots: SnapshotCounts,
     /// Payload bytes that all groups have appended since the start.
     pub(crate) appended: Arc<AtomicU64>,
+    /// The main threads, for work that would hold up Raft's.
+    pub(crate) main: tokio::runtime::Handle,
 }
 
 /// Numbers of snapshots since the start.
@@ -170,16 +173,16 @@ pub(crate) fn log_id_from_wire(id: ticketrail_proto::raft::LogId) -> Option<tick
 
 /// Starts a Raft group on the runtime `R`.
 pub(crate) async fn start<R: Runtime>(
-    config: &RaftSettings,
+    config: RaftSettings,
     log: Arc<dyn RaftLog>,
     state: AnyState,
     dependencies: Dependencies,
 ) -> Result<StartedRaft, RaftStartError> {
-    let Dependencies { hints, broken, peers, acknowledged, members, cleared, snapshots, appended } = dependencies;
-    let log = LogStorage::new(log, peers.group()).counted_in(appended);
+    let Dependencies { hints, broken, peers, acknowledged, members, cleared, snapshots, appended, main } = dependencies;
+    let log = LogStorage::new(log, peers.group()).counted_in(appended).working_as(config.work);
     log.cut_replaced(state.applied().last).map_err(RaftStartError::Stores)?;
-    let state_machine = StateMachine::<R>::new(state.clone(), log.clone(), hints, broken.clone(), config.work)?;
-    let raft_config = Arc::new(raft_config(config)?);
+    let state_machine = StateMachine::<R>::new(state.clone(), log.clone(), hints.clone(), broken.clone(), config.work)?;
+    let raft_config = Arc::new(raft_config(&config)?);
     let rate = config.snapshot_bytes_per_second;
     let known: Arc<dyn Fn() -> LocalState + Send + Sync> = {
         let (log, node) = (log.clone(), config.node_id);
@@ -194,6 +197,7 @@ pub(crate) async fn start<R: Runtime>(
         known: known.clone(),
         peers: peers.clone(),
         acknowledged,
+        main,
         sender: Sender::new(config.work, config.clock.clone(), rate, snapshots.sent),
         clock: config.clock.clone(),
         silence: Duration::from_millis((4 * config.heartbeat_ms).max(2_000)),
@@ -222,7 +226,8 @@ pub(crate) async fn start<R: Runtime>(
     let messages =
         Arc::new(PeerMessages { peers, known, failover: failover.clone(), warnings: WarningLimiter::default() });
     let receiver = Arc::new(Receiver::new(state, config.work, snapshots.installed));
-    let service = Arc::new(Service { raft: raft.clone(), messages, receiver, cleared, random: config.random.clone() });
+    let service =
+        Arc::new(Service { raft: raft.clone(), messages, receiver, hints, cleared, random: config.random.clone() });
     let group = Arc::new(Group { raft, log, failover, confirmations });
     Ok(StartedRaft { consensus: group.clone(), membership: group, raft_status, service, initialized, watcher })
 }

@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures::future::BoxFuture;
 use ticketrail_storage::log::RaftLog;
 use ticketrail_storage::state::AnyState;
 use tokio::sync::{Semaphore, watch};
@@ -100,9 +99,11 @@ impl Replica {
             cleared: cleared.subscribe(),
             appended,
             snapshots: snapshots.clone(),
+            main: tokio::runtime::Handle::current(),
         };
+        let starting = raft::start::<R>(RaftSettings::from(&config), log.clone(), state.clone(), dependencies);
         let raft::StartedRaft { consensus, membership, raft_status, service, initialized, watcher } =
-            raft::start::<R>(&RaftSettings::from(&config), log.clone(), state.clone(), dependencies).await?;
+            config.raft_runtime.run(starting).await?;
         check(&group.borrow(), initialized)?;
         peering.attach(RunningNode {
             state: Arc::new(state.clone()),
@@ -183,9 +184,8 @@ impl Replica {
         let serving = Arc::downgrade(&shared);
         let serves = move || serving.upgrade().is_some_and(|shared| shared.serves());
         shared.peering.serve_requests(shared.peers.group(), (Arc::new(ForwardServer::new(&shared)), Box::new(serves)));
-        let mut jobs = jobs(&shared, tell, &stopping);
-        jobs.push(Box::pin(isolation::run(shared.clone(), tell_cut_off, stopping)));
-        let tasks = jobs.into_iter().map(|job| tokio::spawn(job.in_current_span())).collect();
+        let mut tasks = spawn_tasks(&shared, tell, &stopping);
+        tasks.push(spawn(isolation::run(shared.clone(), tell_cut_off, stopping)));
         Ok(Replica { shared, initialized, tasks, watcher, stop })
     }
 
@@ -199,7 +199,7 @@ impl Replica {
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         };
-        self.tasks.push(tokio::spawn(until_stopped.in_current_span()));
+        self.tasks.push(spawn(until_stopped));
     }
 
     /// Refuses new calls, waits for requests in flight, flushes the state, and ends every task.
@@ -246,11 +246,11 @@ impl Replica {
     }
 }
 
-pub(crate) fn jobs(
+pub(crate) fn spawn_tasks(
     shared: &Arc<Shared>,
     tell: watch::Sender<Option<crate::leader::leadership::LedTerm>>,
     stop: &watch::Receiver<bool>,
-) -> Vec<BoxFuture<'static, ()>> {
+) -> Vec<JoinHandle<()>> {
     let peers = shared.peers.clone();
     let ahead: Ahead = Arc::new(move || peers.wall_ahead_ms());
     let formats = shared.clone();
@@ -358,19 +358,23 @@ pub(crate) fn jobs(
     let (led_term, stopping, broken) = (shared.lead.clone(), stop.clone(), shared.broken.clone());
     let term_clock = async move { in_each_term(led_term, stopping, &broken, |term| term.clock.keep_running()).await };
     vec![
-        Box::pin(leading.run(stop.clone())),
-        Box::pin(term_clock),
-        Box::pin(proposer.run(stop.clone())),
-        Box::pin(shared.waiting_receives.clone().run(stop.clone())),
-        Box::pin(scheduler.run(stop.clone())),
-        Box::pin(stalled_saga_scan.run(stop.clone())),
-        Box::pin(format_upgrade.run(stop.clone())),
-        Box::pin(schedule_runner.run(stop.clone())),
-        Box::pin(saga_events.run(stop.clone())),
-        Box::pin(topic_runner.run(stop.clone())),
-        Box::pin(session_renewal::run(shared.clone(), stop.clone())),
-        Box::pin(log_retention.run(stop.clone())),
-        Box::pin(lease_return::run(shared.clone(), stop.clone())),
-        Box::pin(follower::run(shared.clone(), stop.clone())),
+        spawn(leading.run(stop.clone())),
+        spawn(term_clock),
+        shared.config.raft_runtime.spawn(proposer.run(stop.clone())),
+        spawn(shared.waiting_receives.clone().run(stop.clone())),
+        spawn(scheduler.run(stop.clone())),
+        spawn(stalled_saga_scan.run(stop.clone())),
+        spawn(format_upgrade.run(stop.clone())),
+        spawn(schedule_runner.run(stop.clone())),
+        spawn(saga_events.run(stop.clone())),
+        spawn(topic_runner.run(stop.clone())),
+        spawn(session_renewal::run(shared.clone(), stop.clone())),
+        spawn(log_retention.run(stop.clone())),
+        spawn(lease_return::run(shared.clone(), stop.clone())),
+        spawn(follower::run(shared.clone(), stop.clone())),
     ]
+}
+
+fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    tokio::spawn(task.in_current_span())
 }

@@ -47,10 +47,8 @@ const OPTIONS: Options = Options::new(MESSAGE_BYTES, GZIP);
 const KEEPALIVE: Duration = Duration::from_secs(20);
 /// How long the answer to the ping may take.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The flow-control window of one call, in bytes. A batch of 4 MiB should not stop and wait.
-const STREAM_WINDOW: u32 = 1 << 20;
-/// The flow-control window of all calls on a connection, in bytes.
-const CONNECTION_WINDOW: u32 = 4 << 20;
+/// A batch of 4 MiB should not stop and wait.
+const WINDOWS: Windows = Windows { stream: 1 << 20, connection: 4 << 20 };
 /// The largest head of a request, in bytes: twice the largest token, so that one that is too large can be told so. Each connection may
 /// hold one that is unfinished.
 pub(crate) const HEAD_BYTES: u32 = 128 << 10;
@@ -61,6 +59,15 @@ const REFUSED_CALLS: usize = 1_024;
 const TRIGGER_BYTES: usize = 64 << 10;
 /// The services of this package are on the port between peers.
 const PEER_PACKAGE: &str = "ticketrail.raft.v1";
+
+/// The flow-control windows of a connection, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Windows {
+    /// That of one call.
+    pub(crate) stream: u32,
+    /// That of all its calls.
+    pub(crate) connection: u32,
+}
 
 /// All services, below the limits and counters that every call passes.
 #[derive(Clone)]
@@ -89,13 +96,25 @@ pub(crate) async fn answer_all<F>(
 ) where
     F: Future<Output = http::Response<Body>> + Send + 'static,
 {
-    answer_boxed(Box::new(connection), ending, Box::new(move |request| answer(request).boxed())).await;
+    answer_within(WINDOWS, connection, ending, answer).await;
+}
+
+/// The same with other windows than those of clients.
+pub(crate) async fn answer_within<F>(
+    windows: Windows,
+    connection: impl Io,
+    ending: Ending,
+    answer: impl Fn(http::Request<Incoming>) -> F + Send + 'static,
+) where
+    F: Future<Output = http::Response<Body>> + Send + 'static,
+{
+    answer_boxed(windows, Box::new(connection), ending, Box::new(move |request| answer(request).boxed())).await;
 }
 
 type Answer = Box<dyn Fn(http::Request<Incoming>) -> BoxFuture<'static, http::Response<Body>> + Send>;
 
 /// Not generic, so that HTTP/2 is compiled once for all ports and all kinds of connection.
-async fn answer_boxed(connection: Box<dyn Io>, ending: Ending, answer: Answer) {
+async fn answer_boxed(windows: Windows, connection: Box<dyn Io>, ending: Ending, answer: Answer) {
     let calls = CallSet::new();
     let beside = calls.clone();
     let spawner = Spawner::new(move |work| beside.execute(work));
@@ -107,8 +126,8 @@ async fn answer_boxed(connection: Box<dyn Io>, ending: Ending, answer: Answer) {
         .timer(TokioTimer::new())
         .keep_alive_interval(KEEPALIVE)
         .keep_alive_timeout(KEEPALIVE_TIMEOUT)
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
+        .initial_stream_window_size(windows.stream)
+        .initial_connection_window_size(windows.connection)
         .max_header_list_size(HEAD_BYTES)
         .max_concurrent_streams(CONNECTION_CALLS)
         .max_local_error_reset_streams(REFUSED_CALLS)

@@ -6,7 +6,7 @@
 //! - `storage`: the data directory and its disk; `connections`: limits for connections; `grpc`: the services; `health`:
 //!   the health service; `access`: the file that says who may do what; `tls`:
 //!   encrypted connections; `reload`: reads files again that have changed; `local`: connections within this
-//!   process;
+//!   process; `peers`: the port for other nodes; `raft_thread`: where Raft and that port run;
 //! - [`recover`]: recovers a cluster that has lost its majority, from the disk of a stopped node; [`backup`]: makes a new cluster
 //!   from a backup; [`standby`]: the same from an archive;
 //! - `http`: the port for probes and metrics; `phase`: what the server is doing; `probes`: liveness and readiness;
@@ -30,6 +30,7 @@ mod peers;
 mod phase;
 mod preload;
 mod probes;
+mod raft_thread;
 pub mod recover;
 mod reload;
 mod run;

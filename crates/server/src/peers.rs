@@ -1,5 +1,7 @@
 //! The port for peers, and this node's data for its peers.
 
+mod connection;
+
 use std::future::Future;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,19 +12,14 @@ use ticketrail_input::{limits, read_file, secret_file_name, text};
 use ticketrail_node::{Certificate, Connector, Credentials, Member, Peering, PeeringConfig, Secret, proven};
 use ticketrail_storage::metadata::FileMetadata;
 use tokio::net::TcpListener;
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
-use tonic::transport::Server;
 
 use crate::config::{Config, JoinAs};
 use crate::connections::{Connection, Connections, Incoming};
 use crate::listen::{self, Port};
 use crate::reload::Files;
 use crate::tls;
-
-/// The flow-control window of one stream of entries or snapshot, in bytes.
-const STREAM_WINDOW: u32 = 4 << 20;
-/// The flow-control window of all streams on a connection, in bytes.
-const CONNECTION_WINDOW: u32 = 16 << 20;
 
 /// What this node proves to its peers, and wants to have proven by them.
 pub(crate) async fn credentials(config: &Config, followed: &Files) -> anyhow::Result<Credentials> {
@@ -96,12 +93,13 @@ pub(crate) fn peering(
     Ok(Peering::new(config, Box::new(metadata))?)
 }
 
-/// Serves peers on `port` until `stop` ends, if there are any. They must prove one of the `credentials`.
+/// Serves peers on `port` until `stop` ends, if there are any. They must prove one of the `credentials`. Then their connections go to
+/// the runtime `raft`.
 pub(crate) async fn serve(
     config: &Config,
     credentials: Credentials,
     port: Arc<Connections>,
-    peering: &Peering,
+    (peering, raft): (&Peering, Handle),
     tasks: &mut JoinSet<()>,
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> anyhow::Result<()> {
@@ -119,18 +117,10 @@ pub(crate) async fn serve(
              passes connections on"
         );
     }
-    let router = Server::builder()
-        .tcp_nodelay(true)
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .add_routes(peering.routes());
-    let incoming = proven(Incoming::new(listener, port), credentials, Connection::address);
+    let incoming =
+        proven(connection::watched_by(raft.clone(), Incoming::new(listener, port)), credentials, Connection::address);
     let incoming = incoming.inspect_ok(|connection| connection.get_ref().prove());
-    tasks.spawn(async move {
-        if let Err(error) = router.serve_with_incoming_shutdown(incoming, stop).await {
-            tracing::error!(%error, "the port for peers has failed");
-        }
-    });
+    tasks.spawn(connection::each(incoming, peering.routes().prepare(), raft, stop));
     Ok(())
 }
 

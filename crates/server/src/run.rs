@@ -9,12 +9,13 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow};
 use futures::future::{BoxFuture, OptionFuture};
 use ticketrail_api::Access;
-use ticketrail_node::{Disk, Handle, Node, NodeConfig, OpenState, Role, TestClock};
+use ticketrail_node::{Disk, Handle, Node, NodeConfig, OpenState, RaftRuntime, Role, TestClock};
 use ticketrail_storage::Identity;
 use ticketrail_storage::dir::DataDir;
 use ticketrail_storage::metadata::NodeMetadata as _;
 use ticketrail_storage::state::AnyState;
 use tokio::net::TcpListener;
+use tokio::runtime;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio::time::timeout;
@@ -26,6 +27,7 @@ use crate::health::Health;
 use crate::http::Http;
 use crate::listen::Port;
 use crate::phase::Running;
+use crate::raft_thread::RaftThread;
 use crate::reload::Files;
 use crate::storage::ReadyFile;
 use crate::tls::{Protocol, Tls};
@@ -107,8 +109,13 @@ fn run_boxed<'a>(
     Box::pin(async move {
         config.check()?;
         let overflow = Overflow::start().context("start the threads for busy connections")?;
-        let result = run_with(config, test_clock, &overflow, shutdown, on_serving).await;
+        // A node without other peers has few steps for an entry, and the thread would add two hand-overs.
+        let raft =
+            (config.peers.0.len() > 1).then(RaftThread::start).transpose().context("start the thread for Raft")?;
+        let for_raft = raft.as_ref().map_or_else(runtime::Handle::current, |raft| raft.handle.clone());
+        let result = run_with(config, test_clock, (&overflow, for_raft), shutdown, on_serving).await;
         overflow.stop().await;
+        OptionFuture::from(raft.map(RaftThread::stop)).await;
         result
     })
 }
@@ -116,7 +123,7 @@ fn run_boxed<'a>(
 async fn run_with(
     config: Config,
     test_clock: Option<TestClock>,
-    overflow: &Overflow,
+    (overflow, raft): (&Overflow, runtime::Handle),
     mut shutdown: Shutdown<'_>,
     on_serving: &(dyn Fn(Addresses) + Sync),
 ) -> anyhow::Result<()> {
@@ -146,7 +153,8 @@ async fn run_with(
         // A dropped sender also means stop.
         let _ = hung_up.await;
     };
-    peers::serve(&config, credentials, ports.peers.clone(), &peering, &mut peer_tasks, stop_peers).await?;
+    peers::serve(&config, credentials, ports.peers.clone(), (&peering, raft.clone()), &mut peer_tasks, stop_peers)
+        .await?;
     http.board.starting("looking for a cluster to join");
     let (found, waiting) = oneshot::channel::<()>();
     let waiting = async {
@@ -183,7 +191,9 @@ async fn run_with(
         tracing::info!(cluster = %identity.cluster, %from, node, at_ms, "this cluster was recovered from one disk of an earlier one");
     }
     let incoming = (Incoming::new(listener, ports.clients), overflow);
-    let node_config = NodeConfig { peering: Some(peering), test_clock, ..node_config(&config, &identity) };
+    let raft_runtime = RaftRuntime::of(raft);
+    let node_config =
+        NodeConfig { peering: Some(peering), test_clock, raft_runtime, ..node_config(&config, &identity) };
     let result = run_node(&config, guards, dir, node_config, incoming, &ready, http, shutdown).await;
     // Clients and peers may still be in the middle of a call.
     let _ = hang_up.send(());

@@ -138,6 +138,11 @@ pub trait RaftLog: Send + Sync + 'static {
     /// `max_bytes`, but returns at least one entry if there is one. Entries that the log does not hold are left out.
     fn read(&self, group: GroupId, range: Range<u64>, max_bytes: usize) -> Result<Vec<LogRecord>, LogError>;
 
+    /// Whether the entries from `index` on can be read without waiting for the disk.
+    fn is_in_memory(&self, _group: GroupId, _index: u64) -> bool {
+        true
+    }
+
     /// Appends consecutive entries after the last one. A log that is empty and was never purged may start at any index. The
     /// entries can be read at once, and `done` is called when they are synced. A gap poisons the log. This may wait while
     /// too much is not synced yet.

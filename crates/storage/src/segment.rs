@@ -183,6 +183,10 @@ impl RaftLog for SegmentLog {
         }
     }
 
+    fn is_in_memory(&self, group: GroupId, index: u64) -> bool {
+        self.core.state.lock().groups.get(&group).is_none_or(|held| index >= held.tail_start())
+    }
+
     fn append(&self, group: GroupId, records: Vec<LogRecord>, done: Done) {
         let cost = records.iter().map(|record| record.payload.len() + RECORD_OVERHEAD).sum();
         let mut state = self.core.state.lock();

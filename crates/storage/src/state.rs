@@ -58,12 +58,22 @@ pub trait StateStore: Send + Sync + 'static {
     /// Runs `read` on a consistent view of the latest committed state.
     fn read<R>(&self, read: impl FnOnce(&dyn View) -> R) -> R;
 
+    /// As `read`, but the view fails instead of waiting for the disk. Such a failure says nothing about the store.
+    fn read_from_memory<R>(&self, read: impl FnOnce(&dyn View) -> R) -> R {
+        self.read(read)
+    }
+
     /// How far the state is.
     fn applied(&self) -> Applied;
 
     /// Commits the effects of one or more entries, together with how far the state then is. A crash may lose this until the
     /// next flush. Then the synced log is replayed.
     fn commit(&self, writes: &WriteSet, applied: &Applied) -> Result<(), StateError>;
+
+    /// As `commit`, unless that may wait for the disk. Then it changes nothing, and returns false.
+    fn commit_to_memory(&self, writes: &WriteSet, applied: &Applied) -> Result<bool, StateError> {
+        self.commit(writes, applied).map(|()| true)
+    }
 
     /// Syncs everything that was committed so far. Returns how far that is.
     fn flush(&self) -> Result<Applied, StateError>;

@@ -163,7 +163,8 @@ impl Work {
 
     /// Whether clients create channels by using them.
     pub(super) async fn makes_channels(&self, timeout: Duration) -> Result<bool, Refusal> {
-        Ok(self.queue.settings.auto_create && call::makes_queues(&self.queue.handle, "default", timeout).await?)
+        Ok(self.queue.settings.auto_create
+            && call::makes_queues(&self.queue.handle, "default", Freshness::StaleOk, timeout).await?)
     }
 
     /// Sends messages. Each has a result, in order. Those of one request can be received at the same moment, unless there are more

@@ -9,7 +9,7 @@ use crate::state::writes::{Write, WriteSet};
 
 /// An ordered, read-only map. Memory and RocksDB implement it.
 ///
-/// The store must not remove keys by itself: no compaction filter, no time to live, no skip limit.
+/// The store must not remove keys by itself: no compaction filter, no time to live. A read that it cannot finish must fail.
 pub trait View {
     /// The value under `key`, if there is one.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError>;

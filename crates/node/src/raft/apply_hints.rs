@@ -133,6 +133,11 @@ impl ApplyHints {
         self.reached.subscribe()
     }
 
+    /// Whether a call at this node waits for the applied state to change.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.reached.receiver_count() > 0 || !self.watches.is_empty() || !self.singletons.is_empty()
+    }
+
     /// Starts to collect hints, because a term of this node begins. Earlier hints are dropped.
     pub(crate) fn begin(&self) {
         *self.board.lock() = Board::default();

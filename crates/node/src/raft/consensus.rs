@@ -6,17 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use ticketrail_core::command::{AddRaftGroup, Fence, QueueRef};
+use ticketrail_core::command::{AddRaftGroup, Commit, Fence, QueueRef};
 use ticketrail_core::query::{Clock, Delivery, LeaseInfo, QueueInfo, QueueLimits, ScheduleInfo, StalledSagas};
 use ticketrail_core::reply::Received;
 use ticketrail_core::{
-    Answer, DueTimers, Fault, Query, QueueId, Rejection, Reply, RequestId, Stamp, TimerKind, Timestamp,
+    Answer, DueTimers, Fault, Query, QueueId, Rejection, Reply, RequestId, Stamp, TimerKind, Timestamp, View,
 };
 use ticketrail_storage::log::{LeaderId, LogId};
 use ticketrail_storage::state::{AnyCheckpoint, AnyState, StateError};
 
 use crate::peer::members::Member;
 use crate::raft::RaftStartError;
+use crate::raft::budget::Budgeted;
 
 /// This node's status in its Raft group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -197,6 +198,11 @@ pub(crate) trait AppliedState: Send + Sync + 'static {
     /// Whether this is one of them. The queue need not exist.
     fn feeds_saga(&self, queue: &QueueRef) -> Result<bool, Fault>;
 
+    /// As [`ticketrail_core::ready_after`], if that is little work and needs no disk. Otherwise empty.
+    fn ready_after(&self, _commit: &Commit) -> Vec<(QueueRef, u64)> {
+        Vec::new()
+    }
+
     /// The last applied entry.
     fn applied(&self) -> Option<LogId>;
 
@@ -323,6 +329,11 @@ impl AppliedState for AnyState {
 
     fn next_topic_job(&self, disk_low: bool) -> Result<Option<Timestamp>, Fault> {
         self.read(|view| ticketrail_core::next_topic_job(view, disk_low))
+    }
+
+    fn ready_after(&self, commit: &Commit) -> Vec<(QueueRef, u64)> {
+        let forecast = |view: &dyn View| ticketrail_core::ready_after(view, commit).ok();
+        self.read_from_memory(|view| Budgeted::run(view, forecast)?).unwrap_or_default()
     }
 
     fn applied(&self) -> Option<LogId> {

@@ -19,6 +19,7 @@ use super::codec::{
 };
 use super::plausibility::LocalState;
 use super::types::{Entry, LogId, Types, Vote};
+use crate::system::threads::BlockingWork;
 
 /// How many payload bytes are read at once to apply entries, and the most that one append sends. Two entries of full size
 /// fit.
@@ -30,11 +31,17 @@ pub(crate) struct LogStorage {
     log: Arc<dyn RaftLog>,
     group: GroupId,
     appended: Arc<AtomicU64>,
+    work: BlockingWork,
 }
 
 impl LogStorage {
     pub(crate) fn new(log: Arc<dyn RaftLog>, group: GroupId) -> Self {
-        Self { log, group, appended: Arc::default() }
+        Self { log, group, appended: Arc::default(), work: BlockingWork::Inline }
+    }
+
+    /// Uses the disk as `work`. Otherwise a follower that catches up would hold up the entries and heartbeats of the others.
+    pub(crate) fn working_as(self, work: BlockingWork) -> Self {
+        Self { work, ..self }
     }
 
     /// Counts its appends together with those of other groups. They share the files of the log, so the old entries of a
@@ -113,11 +120,13 @@ impl LogStorage {
         }
     }
 
-    fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
+    async fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
         if range.is_empty() {
             return Ok(Vec::new());
         }
-        let records = self.log.read(self.group, range, max_bytes).map_err(io::Error::other)?;
+        let (log, group) = (self.log.clone(), self.group);
+        let work = if log.is_in_memory(group, range.start) { BlockingWork::Inline } else { self.work };
+        let records = work.run(move || log.read(group, range, max_bytes)).await.map_err(io::Error::other)?;
         records.into_iter().map(|record| entry_from_store(record).map_err(io::Error::other)).collect()
     }
 }
@@ -145,11 +154,11 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogStorage {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        self.read(half_open(range), usize::MAX)
+        self.read(half_open(range), usize::MAX).await
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        let entries = self.read(start..end, READ_BYTES)?;
+        let entries = self.read(start..end, READ_BYTES).await?;
         // If the first entries were purged in the meantime there is a gap. The entries after it must not be sent.
         Ok(if entries.first().is_some_and(|first| first.log_id.index > start) { Vec::new() } else { entries })
     }
@@ -160,9 +169,9 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogStorage {
     {
         let log = self.clone();
         let chunks = stream::try_unfold(half_open(range), move |rest| {
-            let chunk = log.read(rest.clone(), READ_BYTES);
+            let log = log.clone();
             async move {
-                let chunk = chunk?;
+                let chunk = log.read(rest.clone(), READ_BYTES).await?;
                 let next = chunk.last().map(|entry| entry.log_id.index.saturating_add(1));
                 Ok::<_, io::Error>(next.map(|next| (chunk, next..rest.end.max(next))))
             }
@@ -240,11 +249,13 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
-        self.log.truncate_after(self.group, last.as_ref().map(log_id_to_store)).map_err(io::Error::other)
+        let (log, group, last) = (self.log.clone(), self.group, last.as_ref().map(log_id_to_store));
+        self.work.run(move || log.truncate_after(group, last)).await.map_err(io::Error::other)
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
-        self.log.purge(self.group, log_id_to_store(&upto)).map_err(io::Error::other)
+        let (log, group) = (self.log.clone(), self.group);
+        self.work.run(move || log.purge(group, log_id_to_store(&upto))).await.map_err(io::Error::other)
     }
 }
 

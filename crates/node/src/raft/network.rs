@@ -23,11 +23,14 @@ use openraft::{AsyncRuntime, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use parking_lot::Mutex;
 use ticketrail_proto::raft as pb;
 use ticketrail_proto::raft::raft_service_client::RaftServiceClient;
-use tokio::sync::Semaphore;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
+use tracing::Instrument as _;
 
-use super::commit_notices::coalesced;
+use super::commit_notices::{CommitBatches, coalesced};
 use super::confirmations::{Confirmations, Round};
 use super::failover::Failover;
 use super::plausibility::{LocalState, SentUpTo};
@@ -54,6 +57,8 @@ pub(crate) struct PeerLinks {
     pub(crate) confirmations: Arc<Confirmations>,
     pub(crate) failover: Arc<Failover>,
     pub(crate) sender: Sender,
+    /// The main threads, on which snapshots are sent. That is much work, and waits for the disk.
+    pub(crate) main: Handle,
     pub(crate) clock: Clock,
     /// How long a follower may be silent while it owes an answer.
     pub(crate) silence: Duration,
@@ -143,6 +148,20 @@ impl<R: AsyncRuntime> PeerNetwork<R> {
 
     fn nonsense(&self, error: &dyn Display) -> RPCError<Types<R>> {
         RPCError::Unreachable(Unreachable::from_string(format!("node {}: {error}", self.target)))
+    }
+
+    /// Sends a snapshot, and returns the receiver's vote. The connection stays on the runtime on which this runs first.
+    async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot<SnapshotData>) -> Result<Vote, Unreachable<Types<R>>> {
+        let (client, links) = (self.client(PeerChannel::Snapshot)?, &self.links);
+        let vote = links.sender.send(client, &links.peers, self.target, vote, snapshot).await.map_err(|error| {
+            if let SendError::Refused(status) = &error {
+                links.peers.failed(self.target, PeerChannel::Snapshot, status);
+            }
+            tracing::warn!(node = self.target, %error, "a snapshot was not sent");
+            Unreachable::from_string(error.to_string())
+        })?;
+        (links.known)().check_vote(self.target, &vote).map_err(|error| Unreachable::from_string(error.to_string()))?;
+        Ok(vote)
     }
 
     /// Reads the answer to a request for a vote, and checks that it can be true.
@@ -270,6 +289,8 @@ struct Answers {
     links: Arc<PeerLinks>,
     window: Arc<Window>,
     responses: Streaming<pb::AppendResponse>,
+    /// Whether the follower has last said that commit notices can wait.
+    can_wait: watch::Sender<bool>,
     ended: bool,
 }
 
@@ -320,6 +341,7 @@ impl Answers {
         if let Some(header) = &response.header {
             self.links.peers.note(header);
         }
+        self.can_wait.send_if_modified(|known| std::mem::replace(known, response.commit_can_wait) != *known);
         let Some(sent) = self.window.pop() else {
             return Err(unreachable("an answer to nothing".into()));
         };
@@ -372,14 +394,19 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for PeerNetwork<R> {
             let (target, links, sent) = (self.target, self.links.clone(), window.clone());
             let (owed, forgiven) = (window.clone(), window.clone());
             let input = input.inspect(move |_| owed.owe());
-            let input = coalesced(input, |request| request.entries.is_empty(), move || forgiven.forgive());
-            let requests = stream::iter([first]).chain(input).then(move |request| {
-                let (links, sent) = (links.clone(), sent.clone());
+            let (can_wait, said) = watch::channel(false);
+            let input =
+                coalesced(input, |request| request.entries.is_empty(), said.clone(), move || forgiven.forgive());
+            let mut batches = CommitBatches::default();
+            let requests = stream::iter([first]).chain(input).then(move |mut request| {
+                let (links, sent, bytes) = (links.clone(), sent.clone(), bytes_of::<R>(&request));
+                let asked = SentRequest::of::<R>(&request, links.confirmations.round());
+                request.leader_commit =
+                    batches.commit_for(request.leader_commit, &request.entries, bytes, *said.borrow());
                 async move {
-                    let asked = SentRequest::of::<R>(&request, links.confirmations.round());
                     let behind = request.entries.is_empty()
                         && request.prev_log_id.is_some_and(|previous| Some(previous.index) < (links.purged)());
-                    sent.push(&links.clock, bytes_of::<R>(&request), asked, behind).await;
+                    sent.push(&links.clock, bytes, asked, behind).await;
                     wire::append(links.peers.header(target), request)
                 }
             });
@@ -393,7 +420,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for PeerNetwork<R> {
                 }
             };
             let links = self.links.clone();
-            let answers = Answers { target, links, window, responses, ended: false };
+            let answers = Answers { target, links, window, responses, can_wait, ended: false };
             let answers =
                 stream::unfold(answers, |mut answers| async move { Some((answers.next::<R>().await?, answers)) });
             Ok(answers.boxed())
@@ -442,24 +469,18 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for PeerNetwork<R> {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types<R>>, StreamingError<Types<R>>> {
-        let client = self.client(PeerChannel::Snapshot).map_err(StreamingError::Unreachable)?;
-        let (links, target) = (self.links.clone(), self.target);
-        let sending = links.sender.send(client, &links.peers, target, vote, snapshot);
+        let network = Self { member: self.member.clone(), links: self.links.clone(), ..*self };
+        // Dropping the set ends its task.
+        let mut sending = JoinSet::new();
+        sending
+            .spawn_on(async move { network.send_snapshot(vote, snapshot).await }.in_current_span(), &self.links.main);
         tokio::select! {
+            biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = sending => match sent {
-                Ok(vote) => match (links.known)().check_vote(target, &vote) {
-                    Ok(()) => Ok(SnapshotResponse::new(vote)),
-                    Err(error) => Err(StreamingError::Unreachable(Unreachable::from_string(error.to_string()))),
-                },
-                Err(error) => {
-                    if let SendError::Refused(status) = &error {
-                        self.links.peers.failed(self.target, PeerChannel::Snapshot, status);
-                    }
-                    tracing::warn!(node = self.target, %error, "a snapshot was not sent");
-                    Err(StreamingError::Unreachable(Unreachable::from_string(error.to_string())))
-                }
-            },
+            Some(sent) = sending.join_next() => {
+                let sent = sent.unwrap_or_else(|error| Err(Unreachable::from_string(error.to_string())));
+                sent.map(SnapshotResponse::new).map_err(StreamingError::Unreachable)
+            }
         }
     }
 }

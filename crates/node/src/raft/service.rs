@@ -13,6 +13,7 @@ use ticketrail_proto::raft::raft_service_server::RaftService;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::apply_hints::ApplyHints;
 use super::failover::Failover;
 use super::plausibility::LocalState;
 use super::receive::Receiver;
@@ -29,6 +30,7 @@ pub(crate) struct Service<R: AsyncRuntime> {
     pub(crate) raft: Raft<Types<R>, StateMachine<R>>,
     pub(crate) messages: Arc<PeerMessages>,
     pub(crate) receiver: Arc<Receiver>,
+    pub(crate) hints: Arc<ApplyHints>,
     /// Whether enough other members recognise this disk. Until then this node promises nothing.
     pub(crate) cleared: watch::Receiver<bool>,
     /// The source of Raft's random numbers during a call.
@@ -147,9 +149,12 @@ impl<R: Runtime> RaftService for Service<R> {
         let input = futures::stream::iter([first]).chain(rest).boxed();
         let results: Pin<Box<dyn Stream<Item = Result<StreamAppendResult<Types<R>>, Fatal<Types<R>>>> + Send>> =
             Box::pin(self.enter(async { self.raft.stream_append(input) }).await);
-        let peers = self.messages.peers.clone();
+        let (peers, hints) = (self.messages.peers.clone(), self.hints.clone());
         let answers = results.map(move |result| match result {
-            Ok(result) => Ok(answer_leader::<R>(&peers, from, &result)),
+            Ok(result) => Ok(pb::AppendResponse {
+                commit_can_wait: !hints.is_awaited(),
+                ..answer_leader::<R>(&peers, from, &result)
+            }),
             Err(error) => Err(fatal::<R>(&error)),
         });
         let last = futures::stream::once(async move { broken.lock().take() }).filter_map(futures::future::ready);

@@ -29,6 +29,11 @@ impl WatchedSingletons {
         SingletonWatch { all: self.clone(), name, changed: watched.changed.subscribe(), line: watched.line.clone() }
     }
 
+    /// Whether no singleton is watched.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.lock().is_empty()
+    }
+
     /// This singleton has changed.
     pub(crate) fn wake(&self, name: &SingletonRef) {
         if let Some(watched) = self.0.lock().get(name) {

@@ -43,6 +43,11 @@ impl Watches {
         Watch { all: self, what, changed: changed.subscribe() }
     }
 
+    /// Whether nothing is watched.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.watched.lock().is_empty()
+    }
+
     /// Wakes the watchers of all that an entry has changed.
     pub(crate) fn wake(&self, effects: &[Effect]) {
         let watched = self.watched.lock();

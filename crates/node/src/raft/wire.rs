@@ -131,7 +131,7 @@ pub(crate) fn append_result<R: AsyncRuntime>(
         Err(StreamAppendError::Conflict(at)) => pb::append_response::Result::Conflict(log_id(at)),
         Err(StreamAppendError::HigherVote(higher)) => pb::append_response::Result::HigherVote(vote(higher)),
     };
-    pb::AppendResponse { header, result: Some(result) }
+    pb::AppendResponse { header, result: Some(result), commit_can_wait: false }
 }
 
 pub(crate) fn append_result_from<R: AsyncRuntime>(

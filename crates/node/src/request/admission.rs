@@ -9,6 +9,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use prost::Message as _;
 use ticketrail_core::admission::{self, Demand, Room};
 use ticketrail_core::command::{Commit, Fence, QueueRef, Receive};
 use ticketrail_core::reply::Invalid;
@@ -22,6 +23,10 @@ use crate::system::clock::Instant;
 const FRESH: Duration = Duration::from_millis(100);
 /// How many queues are cached at one time.
 const REMEMBERED: usize = 10_000;
+/// The next steps are forecast for a commit with at most so many settlements and changes of sagas,
+const FORECAST_PARTS: usize = 4;
+/// and so many bytes.
+const FORECAST_BYTES: usize = 16 << 10;
 
 /// The leader's cache of each queue's free room.
 #[derive(Debug, Default)]
@@ -41,8 +46,8 @@ struct Known {
 pub(crate) struct Admitted {
     /// What the commit needs from each of its queues.
     pub(crate) demands: Vec<(QueueRef, Demand)>,
-    /// For each of these queues, whether its messages are delivered at once: it is not paused, and has no limits.
-    pub(crate) delivering: Vec<bool>,
+    /// The queues that deliver its messages at once, because they are not paused and have no limits, with the numbers of those.
+    pub(crate) ready: Vec<(QueueRef, u64)>,
     /// The deduplication ids of its enqueues.
     pub(crate) dedup_ids: Vec<(QueueRef, String)>,
     /// Whether it is known to be new, and so claims room. That costs a read for each dedup id, so it is found out only near a bound.
@@ -102,15 +107,17 @@ impl Shared {
                 }
                 self.refuse_on_very_low_disk(id, repeat)?;
             }
-            return Ok(Admitted { demands: Vec::new(), delivering: Vec::new(), dedup_ids: Vec::new(), claims: false });
+            return Ok(Admitted { demands: Vec::new(), ready: Vec::new(), dedup_ids: Vec::new(), claims: false });
         };
         let demands = admission::demands(commit);
         let dedup_ids = admission::dedup_ids(commit);
-        let mut delivering = Vec::with_capacity(demands.len());
+        let mut ready = self.ready_steps(commit)?;
         let mut may_pass_a_bound = false;
         for (queue, demand) in &demands {
             let (known, admits) = self.take_room(queue, demand)?;
-            delivering.push(known.delivers);
+            if known.delivers && demand.ready > 0 {
+                ready.push((queue.clone(), demand.ready));
+            }
             may_pass_a_bound |= !admits;
         }
         let lacks_room = self.lacks_room(command, admission::adds_data(commit));
@@ -132,7 +139,25 @@ impl Shared {
         if lacks_room {
             self.refuse_on_very_low_disk(id, repeat)?;
         }
-        Ok(Admitted { demands, delivering, dedup_ids, claims: is_new })
+        Ok(Admitted { demands, ready, dedup_ids, claims: is_new })
+    }
+
+    /// The steps of sagas that a commit will probably make ready for delivery, in other queues than those of its enqueues. To find out,
+    /// it is applied once more. That pays only while the log is idle: otherwise their receives go with the next entry anyway.
+    fn ready_steps(&self, commit: &Commit) -> Result<Vec<(QueueRef, u64)>, CallError> {
+        let mut ready = Vec::new();
+        if (1..=FORECAST_PARTS).contains(&(commit.saga.len() + commit.settle.len()))
+            && self.progress.in_flight() == 0
+            && self.waiting_receives.count() > 0
+            && commit.encoded_len() <= FORECAST_BYTES
+        {
+            for (queue, messages) in self.state.ready_after(commit) {
+                if !commit.queues.contains(&queue) && self.take_room(&queue, &Demand::default())?.0.delivers {
+                    ready.push((queue, messages));
+                }
+            }
+        }
+        Ok(ready)
     }
 
     /// A low disk lets repeats and known dedup ids pass, so that they get their true answers. But any request can claim to be a

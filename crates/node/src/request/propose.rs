@@ -133,13 +133,7 @@ impl Shared {
         if let Some(command) = &request.command {
             self.workers.settle(command);
         }
-        let ready: Vec<_> = admitted
-            .demands
-            .iter()
-            .zip(&admitted.delivering)
-            .filter(|((_, demand), delivers)| demand.ready > 0 && **delivers)
-            .map(|((queue, demand), _)| (queue.clone(), demand.ready))
-            .collect();
+        let ready = admitted.ready;
         let mut reservation = self.in_flight.reservation(admitted.demands, admitted.dedup_ids, request.id);
         if admitted.claims {
             reservation.claim();

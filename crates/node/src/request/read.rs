@@ -131,13 +131,14 @@ impl Shared {
         if let Some(reason) = self.broken.reason() {
             return Err(CallError::Broken(reason));
         }
+        // From here on, this node asks its leader not to hold back commit notices.
+        let progress = self.hints.progress();
         match freshness {
             Freshness::Linearizable => {
                 self.in_reach(self.read_index()).await.unwrap_or_else(|| Err(self.no_leader(false)))?;
             }
             Freshness::StaleOk => {}
         }
-        let progress = self.hints.progress();
         let mut answer = self.read(source, query).await?;
         // The clocks in the state stand still between log entries.
         let since_ms = || {

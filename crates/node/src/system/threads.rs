@@ -1,7 +1,44 @@
-//! Where blocking work runs, such as reading, writing and flushing a disk.
+//! Where work runs: Raft, and blocking work such as reading, writing and flushing a disk.
 
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
+
+use tokio::runtime::Handle;
+use tracing::Instrument as _;
+
+/// The runtime of the tasks that each entry passes: the proposer, Raft, and its connections to the peers. They wake each other a dozen
+/// times for an entry, which costs next to nothing if they share a single thread (ADR 0077). By default it is the caller's runtime.
+#[derive(Debug, Clone, Default)]
+pub struct RaftRuntime(Option<Handle>);
+
+impl RaftRuntime {
+    /// The runtime behind `handle`. It must outlive the node.
+    pub fn of(handle: Handle) -> Self {
+        Self(Some(handle))
+    }
+
+    pub(crate) fn spawn<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> tokio::task::JoinHandle<T> {
+        self.0.clone().unwrap_or_else(Handle::current).spawn(task.in_current_span())
+    }
+
+    /// Runs `task` there, so that the tasks which it starts run there too.
+    pub(crate) async fn run<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> T {
+        if self.0.is_some() { joined(self.spawn(task)).await } else { task.await }
+    }
+}
+
+/// The result of a task that is never aborted. If it has panicked, the panic goes on here.
+async fn joined<T>(task: tokio::task::JoinHandle<T>) -> T {
+    match task.await.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(done) => done,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // Its runtime is shutting down, so the caller is about to be dropped.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}
 
 /// Where blocking work runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -17,11 +54,7 @@ impl BlockingWork {
     /// Runs `job` and waits until it has finished.
     pub(crate) async fn run<T: Send + 'static>(self, job: impl FnOnce() -> T + Send + 'static) -> T {
         match self {
-            BlockingWork::Threads => match tokio::task::spawn_blocking(job).await {
-                Ok(done) => done,
-                // Jobs are never aborted, so this one has panicked. The panic goes on here.
-                Err(error) => std::panic::resume_unwind(error.into_panic()),
-            },
+            BlockingWork::Threads => joined(tokio::task::spawn_blocking(job)).await,
             BlockingWork::Inline => job(),
         }
     }

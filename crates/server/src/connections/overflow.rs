@@ -1,7 +1,7 @@
 //! Moves busy connections to other threads.
 //!
-//! Raft and the clients share the main threads. There a connection may use a quarter of a core, and all connections of a network
-//! a third. It must also work in short steps: each of many greedy connections gets little time in all, but uses up its slices.
+//! The leader's tasks and the clients share the main threads. There a connection may use a quarter of a core, and all connections
+//! of a network a third. It must also work in short steps: each of many greedy connections gets little time in all, but uses up its slices.
 //! Otherwise it runs on the overflow threads until it has calmed down. It is not slowed down there. But it now waits only for other
 //! busy connections, and the kernel interrupts it when the main threads have work.
 //!

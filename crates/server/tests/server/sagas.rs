@@ -252,3 +252,25 @@ async fn a_commit_acks_a_step_and_ends_the_next_one() {
     assert_eq!((code, reason.as_str()), (Code::FailedPrecondition, "SAGA_MESSAGE"));
     server.stop().await;
 }
+
+#[tokio::test]
+async fn a_waiting_worker_gets_its_step_in_the_entry_that_makes_it_ready() {
+    let server = Server::start().await;
+    let (mut client, mut queues) = (sagas(&server).await, server.queues().await);
+    let steps = ["pay", "mail"].map(|name| v1::SagaStep { queue: name.into(), ..step(name) }).into();
+    put(&mut client, v1::SagaDefinition { steps, ..order() }).await;
+    let wait_for = |queue| {
+        let mut queues = queues.clone();
+        tokio::spawn(async move { queues.receive(receive(queue, 1, DEADLINE)).await.expect("a step").into_inner() })
+    };
+    let (pay, mail) = (wait_for("pay"), wait_for("mail"));
+    parked(&server, 2).await;
+    let index = |position: Option<v1::Position>| position.expect("a position").index;
+    let started = start(&mut client, "o-1").await;
+    let pay = pay.await.expect("no panic");
+    assert_eq!(index(pay.position), index(started.position));
+    let settle = v1::SettleRequest { settlements: vec![ack(&pay.deliveries[0])], ..Default::default() };
+    let settled = queues.settle(settle).await.expect("an ack").into_inner();
+    assert_eq!(index(mail.await.expect("no panic").position), index(settled.position));
+    server.stop().await;
+}

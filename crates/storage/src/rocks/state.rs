@@ -37,7 +37,7 @@ pub use self::options::StateOptions;
 pub use self::saved::SavedState;
 
 use self::generation::{Generation, OwnedDir};
-use self::view::RocksView;
+use self::view::{RocksView, Source};
 use crate::error::OpenError;
 use crate::files;
 use crate::state::{Applied, StateError, StateFile, StateStore};
@@ -163,6 +163,12 @@ impl RocksState {
         Ok((generation, applied, bytes))
     }
 
+    fn note_committed(&self, writes: &WriteSet, applied: &Applied) {
+        let mut live = self.live.write();
+        live.applied = applied.clone();
+        live.unflushed_bytes = live.unflushed_bytes.saturating_add(writes.bytes() as u64);
+    }
+
     /// Records that `generation` is flushed up to `applied`, which were `bytes`. Does nothing if another generation is live
     /// by now.
     fn note_flushed(&self, generation: &Arc<Generation>, applied: Applied, bytes: u64) -> Applied {
@@ -232,6 +238,11 @@ impl StateStore for RocksState {
         read(&RocksView::new(&generation))
     }
 
+    fn read_from_memory<R>(&self, read: impl FnOnce(&dyn View) -> R) -> R {
+        let generation = Arc::clone(&self.live.read().generation);
+        read(&RocksView::of(&generation, Source::Memory))
+    }
+
     fn applied(&self) -> Applied {
         self.live.read().applied.clone()
     }
@@ -240,10 +251,18 @@ impl StateStore for RocksState {
         let _writer = self.writer.lock();
         let generation = Arc::clone(&self.live.read().generation);
         generation.commit(writes, applied, self.options.buffer_bytes).map_err(|reason| failed("commit", reason))?;
-        let mut live = self.live.write();
-        live.applied = applied.clone();
-        live.unflushed_bytes = live.unflushed_bytes.saturating_add(writes.bytes() as u64);
+        self.note_committed(writes, applied);
         Ok(())
+    }
+
+    fn commit_to_memory(&self, writes: &WriteSet, applied: &Applied) -> Result<bool, StateError> {
+        let Some(_writer) = self.writer.try_lock() else { return Ok(false) };
+        let generation = Arc::clone(&self.live.read().generation);
+        let fits = generation.commit_to_buffer(writes, applied, self.options.buffer_bytes);
+        if fits {
+            self.note_committed(writes, applied);
+        }
+        Ok(fits)
     }
 
     fn flush(&self) -> Result<Applied, StateError> {

@@ -13,8 +13,8 @@ use super::index::{Append, Change, Committed, Kind};
 use crate::codec::{StoredPurged, StoredRecord};
 use crate::log::{Done, LogError};
 
-/// How long after a write the committer looks for checksums by itself. A process that is killed can lose those of this time.
-const LINGER: Duration = Duration::from_millis(2);
+/// How long after a write hints wait for the next one. A process that is killed can lose those of this time.
+const LINGER: Duration = Duration::from_millis(10);
 
 struct Committer<'a> {
     core: &'a Core,
@@ -102,13 +102,13 @@ impl Committer<'_> {
                 state.evict(std::mem::take(&mut self.young_bytes));
                 self.ages_at = now + self.core.options.tail_age;
             }
-            if !state.queue.is_empty() {
+            state.lingers = now < lingers_until && !state.closing;
+            if state.queue.iter().any(|op| !(state.lingers && op.can_wait())) {
                 break;
             }
             if state.closing {
                 return None;
             }
-            state.lingers = now < lingers_until;
             let until = if state.lingers { lingers_until } else { self.ages_at };
             self.core.queued.wait_until(&mut state, until);
         }

@@ -45,6 +45,15 @@ impl Op {
         }
     }
 
+    /// Whether it is only a hint for the next start. On a busy node those go with the next write, and cost neither a switch of threads nor
+    /// a system call.
+    pub(super) fn can_wait(&self) -> bool {
+        match self {
+            Op::Committed { .. } | Op::Checksum { .. } => true,
+            Op::Append { .. } | Op::Vote { .. } | Op::Truncate { .. } | Op::Purge { .. } => false,
+        }
+    }
+
     /// Whether its caller waits for a sync.
     pub(super) fn wants_sync(&self) -> bool {
         match self {
@@ -142,8 +151,7 @@ impl Core {
     }
 
     pub(super) fn enqueue(&self, state: &mut MutexGuard<'_, State>, op: Op) {
-        // On a busy node a checksum goes with the next write, and costs neither a switch of threads nor a system call.
-        let can_wait = state.lingers && matches!(op, Op::Checksum { .. });
+        let can_wait = state.lingers && op.can_wait();
         state.queued_bytes += op.cost();
         state.queue.push_back(op);
         if !can_wait {

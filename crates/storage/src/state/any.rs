@@ -25,8 +25,10 @@ pub struct AnyIncoming(Box<dyn Incoming>);
 
 trait Store: Send + Sync {
     fn read(&self, read: &mut dyn FnMut(&dyn View));
+    fn read_from_memory(&self, read: &mut dyn FnMut(&dyn View));
     fn applied(&self) -> Applied;
     fn commit(&self, writes: &WriteSet, applied: &Applied) -> Result<(), StateError>;
+    fn commit_to_memory(&self, writes: &WriteSet, applied: &Applied) -> Result<bool, StateError>;
     fn flush(&self) -> Result<Applied, StateError>;
     fn flushed(&self) -> Applied;
     fn unflushed_bytes(&self) -> u64;
@@ -72,6 +74,13 @@ impl AnyState {
         })
     }
 
+    /// As [`StateStore::read_from_memory`], for a `read` that may find nothing.
+    pub fn read_from_memory<T>(&self, read: impl FnOnce(&dyn View) -> Option<T>) -> Option<T> {
+        let (mut read, mut result) = (Some(read), None);
+        self.0.read_from_memory(&mut |view| result = read.take().and_then(|read| read(view)));
+        result
+    }
+
     /// As [`StateStore::applied`].
     pub fn applied(&self) -> Applied {
         self.0.applied()
@@ -80,6 +89,11 @@ impl AnyState {
     /// As [`StateStore::commit`].
     pub fn commit(&self, writes: &WriteSet, applied: &Applied) -> Result<(), StateError> {
         self.0.commit(writes, applied)
+    }
+
+    /// As [`StateStore::commit_to_memory`].
+    pub fn commit_to_memory(&self, writes: &WriteSet, applied: &Applied) -> Result<bool, StateError> {
+        self.0.commit_to_memory(writes, applied)
     }
 
     /// As [`StateStore::flush`].
@@ -152,12 +166,20 @@ impl<S: StateStore> Store for S {
         StateStore::read(self, read);
     }
 
+    fn read_from_memory(&self, read: &mut dyn FnMut(&dyn View)) {
+        StateStore::read_from_memory(self, read);
+    }
+
     fn applied(&self) -> Applied {
         StateStore::applied(self)
     }
 
     fn commit(&self, writes: &WriteSet, applied: &Applied) -> Result<(), StateError> {
         StateStore::commit(self, writes, applied)
+    }
+
+    fn commit_to_memory(&self, writes: &WriteSet, applied: &Applied) -> Result<bool, StateError> {
+        StateStore::commit_to_memory(self, writes, applied)
     }
 
     fn flush(&self) -> Result<Applied, StateError> {

@@ -111,7 +111,21 @@ struct Model {
     applied: Applied,
 }
 
+/// Whatever is read from memory is right. The caches are emptied first, and filled in part.
+fn check_memory(state: &impl StateStore, model: &Model) {
+    state.empty_cache();
+    for (at, (key, value)) in model.view.iter().enumerate().step_by(7) {
+        let (one, some) = state.read_from_memory(|view| (view.get(key), view.scan(key, b"\xff", 3)));
+        assert!(one.is_err() || one == Ok(Some(value.clone())), "{key:?}");
+        assert!(some.is_err() || some == model.view.scan(key, b"\xff", 3), "from {key:?}");
+        if at % 3 == 1 {
+            state.read(|view| view.get(key)).unwrap();
+        }
+    }
+}
+
 fn check(state: &impl StateStore, model: &Model) {
+    check_memory(state, model);
     assert_eq!(state.applied(), model.applied);
     let all = state.read(|view| view.scan(b"", b"\xff", usize::MAX)).unwrap();
     let expected: Vec<_> = model.view.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
@@ -132,7 +146,10 @@ fn run<S: StateStore>(mut state: S, mut crash: impl FnMut(S) -> S, steps: &[Step
                 model.applied = Applied { last: Some(id(1, index)), membership };
                 model.view.commit(&writes);
                 let before = state.unflushed_bytes();
-                state.commit(&writes, &model.applied).unwrap();
+                if index % 2 == 0 || !state.commit_to_memory(&writes, &model.applied).unwrap() {
+                    assert_eq!(state.unflushed_bytes(), before);
+                    state.commit(&writes, &model.applied).unwrap();
+                }
                 assert_eq!(state.unflushed_bytes(), before + writes.bytes() as u64);
             }
             Step::Flush => {
@@ -210,6 +227,30 @@ fn run_on_rocks(steps: &[Step], buffer_bytes: usize) {
         open()
     };
     run(open(), crash, steps);
+}
+
+#[cfg(feature = "rocksdb")]
+#[test]
+fn what_needs_the_disk_is_neither_read_from_memory_nor_committed_to_it() {
+    use ticketrail_storage::rocks::{RocksState, StateOptions};
+
+    let dir = tempfile::tempdir().unwrap();
+    let options = StateOptions::new(dir.path().join("1"), ticketrail_core::GroupId(1));
+    let state = RocksState::open(options.clone()).unwrap();
+    let put = |key: &'static str, bytes| Write::Put { key: key.into(), value: vec![7; bytes].into() };
+    let commit = |write: Write| state.commit_to_memory(&[write].into_iter().collect(), &Applied::default()).unwrap();
+    assert!(commit(put("a", 10)));
+    assert!(!commit(put("b", options.buffer_bytes)));
+    assert!(!commit(Write::DeleteRange { from: "a".into(), to: "b".into() }));
+    let from_memory =
+        || state.read_from_memory(|view| (view.get(b"a").ok(), view.scan(b"a", b"c", 9).ok().map(|all| all.len())));
+    let found = (Some(Some(Bytes::from(vec![7; 10]))), Some(1));
+    assert_eq!(from_memory(), found);
+    state.flush().unwrap();
+    state.empty_cache();
+    assert_eq!(from_memory(), (None, None));
+    state.read(|view| view.scan(b"", b"\xff", 9)).unwrap();
+    assert_eq!(from_memory(), found, "it is in the cache now");
 }
 
 #[test]

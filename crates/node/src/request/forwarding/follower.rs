@@ -441,6 +441,8 @@ impl Shared {
         repeat: bool,
     ) -> Attempt<Done> {
         let (leader, by) = (bound.leader, bound.answer_by);
+        // The caller's next call may read its change here, so the leader must not hold back the commit.
+        let _awaits = self.hints.progress();
         let (caller, bytes) = (Caller::of(request.id.as_ref()), Cost::of(request).memory);
         let outcome = self.exchange(bound, Kind::Call, caller, bytes, |now| {
             let request = wire::encode_request(request);

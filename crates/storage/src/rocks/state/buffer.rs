@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ticketrail_core::InlineKey;
+use ticketrail_core::{InlineKey, WriteSet};
 
 /// A key and its newest value. `None`: it is deleted.
 pub(super) type Change = (InlineKey, Option<Bytes>);
@@ -52,13 +52,24 @@ impl WriteBuffer {
         self.bytes
     }
 
+    /// From how many bytes on it is full, if it may have `most`. The next entry waits for a write-back, so small ones are better where
+    /// large ones save nothing.
+    pub(super) fn limit(&self, most: usize) -> usize {
+        if self.only_grows() || self.has_small_entries() { most / 6 } else { most }
+    }
+
+    /// Whether `writes` fit below that limit, even if they replace nothing.
+    pub(super) fn has_room(&self, writes: &WriteSet, most: usize) -> bool {
+        self.bytes + writes.bytes() + writes.len() * CHANGE_BYTES <= self.limit(most)
+    }
+
     /// Whether few keys are deleted, as while a backlog grows. Then nothing is gained by holding the changes back.
-    pub(super) fn only_grows(&self) -> bool {
+    fn only_grows(&self) -> bool {
         self.deletions < self.puts / 8
     }
 
     /// Whether its entries were small on average, as at a low rate. Then few messages are in flight, and a small buffer holds them.
-    pub(super) fn has_small_entries(&self) -> bool {
+    fn has_small_entries(&self) -> bool {
         self.given_bytes < self.entries * SMALL_ENTRY_BYTES
     }
 

@@ -19,7 +19,7 @@ use super::blob_gc::BlobGc;
 use super::buffer::{self, Change, WriteBuffer};
 use super::options;
 use super::packs::{self, PackId, PackReader};
-use super::view::RocksView;
+use super::view::{Reading, RocksView};
 use crate::codec;
 use crate::error::OpenError;
 use crate::files;
@@ -156,9 +156,9 @@ impl Generation {
         self.has_packs.load(Ordering::Acquire)
     }
 
-    /// The packs of a snapshot, or the newest ones.
-    pub(super) fn packs<'a, 's>(&'a self, snapshot: Option<&'s Snapshot<'a>>) -> Result<PackReader<'a, 's>, String> {
-        Ok(PackReader { db: &self.db, family: family(&self.db, options::META)?, snapshot })
+    /// The packs, as `reading` sees them.
+    pub(super) fn packs<'a, 's>(&'a self, reading: Reading<'a, 's>) -> Result<PackReader<'a, 's>, String> {
+        Ok(PackReader { db: &self.db, family: family(&self.db, options::META)?, reading })
     }
 
     /// The state as it is now.
@@ -171,7 +171,7 @@ impl Generation {
     /// Commits `writes` and `applied` together. A crash may lose them until the next flush. Only one thread
     /// at a time may call this or `write_back`.
     pub(super) fn commit(&self, writes: &WriteSet, applied: &Applied, buffer_bytes: usize) -> Result<(), String> {
-        if writes.iter().any(|write| matches!(write, Write::DeleteRange { .. })) {
+        if has_range(writes) {
             // Ranges are rare, so the buffer need not know them.
             self.write_back()?;
             let mut batch = Batch::new(self, writes.bytes())?;
@@ -180,17 +180,9 @@ impl Generation {
             *self.applied.lock() = applied.clone();
             return Ok(());
         }
-        // A slice of a log entry would keep the whole entry in memory.
-        let own = |bytes: &Bytes| if bytes.is_unique() { bytes.clone() } else { Bytes::copy_from_slice(bytes) };
-        Arc::make_mut(&mut self.buffer.write()).extend(writes.iter().filter_map(|write| match write {
-            Write::Put { key, value } => Some((InlineKey::new(key), Some(own(value)))),
-            Write::Delete { key } => Some((InlineKey::new(key), None)),
-            Write::DeleteRange { .. } => None,
-        }));
-        *self.applied.lock() = applied.clone();
+        self.add_to_buffer(writes, applied);
         let buffer = Arc::clone(&self.buffer.read());
-        // The next entry waits for a write-back, so small ones are better where large ones save nothing.
-        let limit = if buffer.only_grows() || buffer.has_small_entries() { buffer_bytes / 6 } else { buffer_bytes };
+        let limit = buffer.limit(buffer_bytes);
         if buffer.bytes() <= limit {
             return Ok(());
         }
@@ -200,6 +192,26 @@ impl Generation {
         }
         self.replace_buffer(buffer.with_only(&needed));
         Ok(())
+    }
+
+    /// As `commit`, if the buffer has room for `writes`. Otherwise it changes nothing, and returns false.
+    pub(super) fn commit_to_buffer(&self, writes: &WriteSet, applied: &Applied, buffer_bytes: usize) -> bool {
+        let fits = !has_range(writes) && self.buffer.read().has_room(writes, buffer_bytes);
+        if fits {
+            self.add_to_buffer(writes, applied);
+        }
+        fits
+    }
+
+    fn add_to_buffer(&self, writes: &WriteSet, applied: &Applied) {
+        // A slice of a log entry would keep the whole entry in memory.
+        let own = |bytes: &Bytes| if bytes.is_unique() { bytes.clone() } else { Bytes::copy_from_slice(bytes) };
+        Arc::make_mut(&mut self.buffer.write()).extend(writes.iter().filter_map(|write| match write {
+            Write::Put { key, value } => Some((InlineKey::new(key), Some(own(value)))),
+            Write::Delete { key } => Some((InlineKey::new(key), None)),
+            Write::DeleteRange { .. } => None,
+        }));
+        *self.applied.lock() = applied.clone();
     }
 
     /// Gives all committed writes to RocksDB, in one batch with their position. So the database is always at the end of an entry.
@@ -276,6 +288,10 @@ impl Generation {
         }
         Ok(())
     }
+}
+
+fn has_range(writes: &WriteSet) -> bool {
+    writes.iter().any(|write| matches!(write, Write::DeleteRange { .. }))
 }
 
 /// How far the state in `dir` is, read from the database. Changes nothing there.

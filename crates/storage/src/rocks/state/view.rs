@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rocksdb::{DBRawIterator, ReadOptions, Snapshot};
+use rocksdb::{DBRawIterator, ReadOptions, ReadTier, Snapshot};
 use ticketrail_core::{Family, View, ViewError, packing};
 
 use super::buffer::{Change, WriteBuffer};
@@ -13,25 +13,66 @@ use super::generation::Generation;
 use super::packs::{LastPack, PackReader, Packed};
 use super::segments::{Segment, segments};
 
+/// A scan from memory fails after so many deleted keys in a row. That takes about 0.2 ms.
+const MOST_SKIPPED: u64 = 1_024;
+
+/// Where reads may find their data.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    Anywhere,
+    /// In the memtables and the caches. For anything else RocksDB returns the error `Incomplete`.
+    Memory,
+}
+
+/// How a database is read.
+#[derive(Clone, Copy)]
+pub(super) struct Reading<'a, 's> {
+    /// `None`: its newest data.
+    snapshot: Option<&'s Snapshot<'a>>,
+    source: Source,
+}
+
+impl Reading<'_, '_> {
+    pub(super) const NEWEST: Self = Self { snapshot: None, source: Source::Anywhere };
+
+    pub(super) fn options(self) -> ReadOptions {
+        let mut options = ReadOptions::default();
+        self.snapshot.inspect(|snapshot| options.set_snapshot(snapshot));
+        if self.source == Source::Memory {
+            options.set_read_tier(ReadTier::BlockCache);
+            options.set_max_skippable_internal_keys(MOST_SKIPPED);
+        }
+        options
+    }
+}
+
 pub(super) struct RocksView<'a> {
     generation: &'a Generation,
     buffer: Arc<WriteBuffer>,
     snapshot: Snapshot<'a>,
+    source: Source,
     gets: ReadOptions,
     last_pack: RefCell<Option<LastPack<'a>>>,
 }
 
 impl<'a> RocksView<'a> {
     pub(super) fn new(generation: &'a Generation) -> RocksView<'a> {
+        Self::of(generation, Source::Anywhere)
+    }
+
+    pub(super) fn of(generation: &'a Generation, source: Source) -> RocksView<'a> {
         let (buffer, snapshot) = generation.snapshot();
-        let mut gets = ReadOptions::default();
-        gets.set_snapshot(&snapshot);
-        RocksView { generation, buffer, snapshot, gets, last_pack: RefCell::default() }
+        let gets = Reading { snapshot: Some(&snapshot), source }.options();
+        RocksView { generation, buffer, snapshot, source, gets, last_pack: RefCell::default() }
+    }
+
+    fn reading(&self) -> Reading<'a, '_> {
+        Reading { snapshot: Some(&self.snapshot), source: self.source }
     }
 
     /// `None`: the database has never had a pack.
     fn packs(&self) -> Result<Option<PackReader<'a, '_>>, ViewError> {
-        let packs = self.generation.has_packs().then(|| self.generation.packs(Some(&self.snapshot)));
+        let packs = self.generation.has_packs().then(|| self.generation.packs(self.reading()));
         packs.transpose().map_err(ViewError)
     }
 
@@ -75,8 +116,7 @@ impl<'a> RocksView<'a> {
         limit: usize,
         out: &mut Vec<(Bytes, Bytes)>,
     ) -> Result<(), ViewError> {
-        let mut options = ReadOptions::default();
-        options.set_snapshot(&self.snapshot);
+        let mut options = self.reading().options();
         options.set_iterate_lower_bound(segment.from);
         options.set_iterate_upper_bound(segment.to);
         let family = self.generation.family(segment.family).map_err(ViewError)?;

@@ -118,8 +118,9 @@ impl Follower {
         let shared = shared(net, config, (stands, lead, cut_off.subscribe()), state.clone());
         let (stop, stopping) = watch::channel(false);
         let mut tasks = JoinSet::new();
-        for job in crate::replica::jobs(&shared, tell, &stopping) {
-            tasks.spawn(job);
+        for task in crate::replica::spawn_tasks(&shared, tell, &stopping) {
+            // They end when `stop` is set or dropped.
+            tasks.spawn(async move { task.await.expect("no panic") });
         }
         // Follows the progress of the leader's `apply`.
         let (mut progress, behind) = (leader.handle.first().hints.progress(), shared.clone());

@@ -11,6 +11,7 @@ use crate::rocks::state::buffer::Change;
 use crate::rocks::state::options;
 use crate::rocks::state::packs::PackWriter;
 use crate::rocks::state::segments::segments;
+use crate::rocks::state::view::Reading;
 use crate::state::Applied;
 
 /// Changes of keys, wherever these are stored.
@@ -30,7 +31,7 @@ impl<'a> Batch<'a> {
             generation,
             data: generation.family(Family::Data)?,
             body: generation.family(Family::Body)?,
-            packs: PackWriter::new(generation.packs(None)?),
+            packs: PackWriter::new(generation.packs(Reading::NEWEST)?),
             had_packs: generation.has_packs(),
             batch: WriteBatch::with_capacity_bytes(bytes),
         })

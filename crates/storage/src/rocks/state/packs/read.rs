@@ -1,10 +1,10 @@
 //! Reads packed keys.
 
 use bytes::Bytes;
-use rocksdb::{ColumnFamily, DB, DBPinnableSlice, ReadOptions, Snapshot};
+use rocksdb::{ColumnFamily, DB, DBPinnableSlice};
 
 use super::{MASK_TAG, PACK_TAG, PackId, decode_mask, masks_between, slots, value};
-use crate::rocks::state::view::Order;
+use crate::rocks::state::view::{Order, Reading};
 
 /// A key that is in a pack.
 #[derive(Clone, Copy)]
@@ -31,25 +31,18 @@ pub(in crate::rocks::state) struct LastPack<'a> {
 pub(in crate::rocks::state) struct PackReader<'a, 's> {
     pub(in crate::rocks::state) db: &'a DB,
     pub(in crate::rocks::state) family: &'a ColumnFamily,
-    /// `None`: the newest ones.
-    pub(in crate::rocks::state) snapshot: Option<&'s Snapshot<'a>>,
+    pub(in crate::rocks::state) reading: Reading<'a, 's>,
 }
 
 impl<'a> PackReader<'a, '_> {
-    fn options(self) -> ReadOptions {
-        let mut options = ReadOptions::default();
-        self.snapshot.inspect(|snapshot| options.set_snapshot(snapshot));
-        options
-    }
-
     /// 0 if there is no such pack.
     pub(super) fn mask(self, id: PackId) -> Result<u64, String> {
-        let mask = self.db.get_pinned_cf_opt(self.family, id.stored(MASK_TAG), &self.options())?;
+        let mask = self.db.get_pinned_cf_opt(self.family, id.stored(MASK_TAG), &self.reading.options())?;
         mask.map_or(Ok(0), |mask| decode_mask(&mask))
     }
 
     pub(super) fn pack(self, id: PackId) -> Result<DBPinnableSlice<'a>, String> {
-        let pack = self.db.get_pinned_cf_opt(self.family, id.stored(PACK_TAG), &self.options())?;
+        let pack = self.db.get_pinned_cf_opt(self.family, id.stored(PACK_TAG), &self.reading.options())?;
         pack.ok_or_else(|| format!("the pack {id:?} is missing"))
     }
 
@@ -81,7 +74,7 @@ impl<'a> PackReader<'a, '_> {
     ) -> Result<Vec<Packed>, String> {
         let mut found = Vec::new();
         let Some((low, high)) = masks_between(from, to) else { return Ok(found) };
-        let mut options = self.options();
+        let mut options = self.reading.options();
         options.set_iterate_lower_bound(low);
         options.set_iterate_upper_bound(high);
         let mut at = self.db.raw_iterator_cf_opt(self.family, options);
