@@ -11,6 +11,7 @@ mod damage;
 mod events;
 mod full_disk;
 mod gray_node;
+mod greedy;
 mod herds;
 mod isolated_leader;
 mod keys;
@@ -88,6 +89,7 @@ pub static ALL: &[Drill] = &[
     black_hole::DRILL,
     backlog::DRILL,
     herds::DRILL,
+    greedy::DRILL,
     power_in_turn::DRILL,
     lost_majority::DRILL,
     backups::DRILL,

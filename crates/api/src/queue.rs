@@ -252,7 +252,10 @@ impl QueueService for QueueApi {
         }
         let wait = deadline.map_or(wait, |deadline| wait.min(call::wait_within(deadline)));
         let auto_create = self.waits_for_queues(&receive, timeout).await?;
-        let _receiving = share.receive().ok_or_else(Refusal::too_many_receives)?;
+        let place = share.receive();
+        // Without a place to wait, it still gets the messages that are ready.
+        let is_cut_short = place.is_none() && !wait.is_zero();
+        let wait = if is_cut_short { Duration::ZERO } else { wait };
         let receiving = self.handle.receive(ReceiveCall { receive, id, repeat, wait, auto_create });
         let Deliveries { deliveries, reply, origin, waited } = match deadline {
             // If the deadline passes, the future is dropped, and the messages that it has leased are released.
@@ -260,6 +263,9 @@ impl QueueService for QueueApi {
             None => receiving.await,
         }
         .map_err(|error| refused::counted(&self.handle, error))?;
+        if is_cut_short && deliveries.is_empty() {
+            return Err(Refusal::too_many_receives().into());
+        }
         let skipped = self.handle.skipped();
         let response = v1::ReceiveResponse {
             deliveries: deliveries.into_iter().map(|delivery| message::delivery(delivery, skipped)).collect(),

@@ -271,7 +271,7 @@ impl Refusal {
 
     /// Too many receives of this address wait for messages.
     pub(crate) fn too_many_receives() -> Self {
-        let text = "expected fewer receives at one time from your identity or address, but you already hold half of all slots; end some, or retry";
+        let text = "expected fewer receives at one time from your identity or address, but you already hold half of all slots, or the server is short of memory; end some, or retry";
         Self::new(Code::ResourceExhausted, reason::RATE_LIMITED, text).retry_after(RATE_RETRY)
     }
 

@@ -6,10 +6,12 @@
 //! - `expiry`: a stream ends when its token does;
 //! - `inflate`: decompresses requests, so that these limits hold for all;
 //! - `memory`: limits for each connection: unfinished requests, unread answers, and reads at one time;
+//! - `buffers`: how those limits follow the node's memory;
 //! - `requests`: the requests of streams count for their connection until they are answered;
 //! - `spawner`: starts the work of a stream beside the calls of its connection;
 //! - this file: a call ends at its client's deadline, and a request that cannot be decoded is refused like any other invalid one.
 
+mod buffers;
 mod decoded_size;
 mod expiry;
 mod incoming;
@@ -40,6 +42,7 @@ use crate::access::Authenticated;
 use crate::status::Refusal;
 use crate::{Access, leases, parse_timeout, status};
 
+pub use self::buffers::Pressure;
 use self::decoded_size::{DecodedSize, Types};
 use self::expiry::Expiring;
 use self::incoming::WholeMessages;

@@ -11,7 +11,8 @@
 //! - `incoming`: connections as they are accepted;
 //! - `serve`: one task for each connection, so that an idle one can be closed gracefully;
 //! - `calls`: the calls of a connection run in that task too;
-//! - `overflow`: the task of a busy connection moves to other threads.
+//! - `overflow`: the task of a busy connection moves to other threads;
+//! - `shed`: the heaviest connections are closed before memory runs out.
 
 mod calls;
 mod files;
@@ -20,6 +21,7 @@ mod line;
 mod overflow;
 mod places;
 mod serve;
+mod shed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -41,6 +43,7 @@ pub(crate) use self::line::Calling;
 pub(crate) use self::overflow::Overflow;
 pub(crate) use self::places::{Place, Stay};
 pub(crate) use self::serve::{Ending, Io, each, until_closed};
+pub(crate) use self::shed::Shedding;
 
 use self::line::Line;
 use self::overflow::Budget;
@@ -72,11 +75,13 @@ pub(crate) enum Why {
     Silent,
     /// It had no call for too long.
     Idle,
+    /// It was among the heaviest when memory was about to run out.
+    Memory,
 }
 
 impl Why {
     /// All reasons, in the order of their counters.
-    pub(crate) const ALL: [Why; 4] = [Why::MadeRoom, Why::Full, Why::Silent, Why::Idle];
+    pub(crate) const ALL: [Why; 5] = [Why::MadeRoom, Why::Full, Why::Silent, Why::Idle, Why::Memory];
 
     /// The name of the reason, as a label.
     pub(crate) fn name(self) -> &'static str {
@@ -85,6 +90,7 @@ impl Why {
             Why::Full => "full",
             Why::Silent => "silent",
             Why::Idle => "idle",
+            Why::Memory => "memory",
         }
     }
 }

@@ -6,7 +6,7 @@
 //! - `storage`: the data directory and its disk; `connections`: limits for connections; `grpc`: the services; `health`:
 //!   the health service; `access`: the file that says who may do what; `tls`:
 //!   encrypted connections; `reload`: reads files again that have changed; `local`: connections within this
-//!   process; `peers`: the port for other nodes; `raft_thread`: where Raft and that port run;
+//!   process; `peers`: the port for other nodes; `raft_thread`: where Raft and that port run; `memory`: the memory limit;
 //! - [`recover`]: recovers a cluster that has lost its majority, from the disk of a stopped node; [`backup`]: makes a new cluster
 //!   from a backup; [`standby`]: the same from an archive;
 //! - `http`: the port for probes and metrics; `phase`: what the server is doing; `probes`: liveness and readiness;
@@ -24,6 +24,7 @@ mod json;
 mod listen;
 mod local;
 mod lockers;
+mod memory;
 mod metrics;
 mod old_names;
 mod peers;

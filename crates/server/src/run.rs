@@ -32,7 +32,7 @@ use crate::reload::Files;
 use crate::storage::ReadyFile;
 use crate::tls::{Protocol, Tls};
 use crate::traces::{Export, Traces};
-use crate::{access, grpc, listen, peers, storage, tls};
+use crate::{access, grpc, listen, memory, peers, storage, tls};
 
 /// The most time for stopping the node: draining, and flushing 64 MiB to a slow disk.
 const NODE_STOP: Duration = Duration::from_secs(17);
@@ -134,6 +134,7 @@ async fn run_with(
     let access = access_file.as_ref().map(|file| file.access.clone());
     let guards = Guards { access, access_file: access_file.clone(), tls: tls::open(&config, &files).await?, files };
     let ports = Ports::open(&config)?;
+    let _watching = JoinSet::from_iter([memory::watch(ports.clone())]);
     let file = ReadyFile::prepare(&config.ready_file);
     let listener = listen::listen(config.listen, Port::Clients).await?;
     let address = listener.local_addr().context("determine the address that is listened on")?;

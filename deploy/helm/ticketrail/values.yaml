@@ -37,7 +37,7 @@ resources:
   requests:
     cpu: 500m
     memory: 512Mi
-  # No CPU limit: a throttled leader looks like a dead one.
+  # No CPU limit: a throttled leader looks like a dead one. The buffers for clients follow the memory limit.
   limits:
     memory: 1Gi
 

@@ -283,6 +283,8 @@ async fn carry_out(work: &Work, open: &Transactions, id: &str, which: &Which, ho
     }
 }
 
+const TOO_MANY_POLLS: &str = "expected fewer polls of this address at one time; end some of them";
+
 async fn poll(work: Work, share: Share, sdk: Sdk, request: QueuesDownstreamRequest) -> Polled {
     let wait = sdk.wait(request.wait_timeout);
     let lease_ms =
@@ -303,12 +305,19 @@ async fn poll(work: Work, share: Share, sdk: Sdk, request: QueuesDownstreamReque
     };
     let taken = match (lease_ms, share.receive()) {
         (Err(error), _) => Err(error),
-        (Ok(_), None) => Err("expected fewer polls of this address at one time; end some of them".to_owned()),
         (Ok(lease_ms), Some(_receiving)) => {
             // While the client does not read its answers, more messages would only wait here, with their leases running.
             share.room().await;
             work.take(take(lease_ms)).await
         }
+        // Without a place to wait, it still gets the messages that are ready.
+        (Ok(lease_ms), None) if share.has_room() => {
+            match work.take(Take { wait: Duration::ZERO, ..take(lease_ms) }).await {
+                Ok(taken) if taken.is_empty() => Err(TOO_MANY_POLLS.to_owned()),
+                result => result,
+            }
+        }
+        (Ok(_), None) => Err(TOO_MANY_POLLS.to_owned()),
     };
     Polled { request, taken }
 }

@@ -202,7 +202,11 @@ impl Consuming {
                 let begun = api.handle.now();
                 let result = match share.receive() {
                     Some(_receiving) => api.handle.receive(call).await,
-                    None => Err(CallError::Overloaded { queued_bytes: 0 }),
+                    // Without a place to wait, it still gets the messages that are ready.
+                    None => match api.handle.receive(ReceiveCall { wait: Duration::ZERO, ..call }).await {
+                        Ok(found) if found.deliveries.is_empty() => Err(CallError::Overloaded { queued_bytes: 0 }),
+                        result => result,
+                    },
                 };
                 Received { reserved, begun, result }
             }));

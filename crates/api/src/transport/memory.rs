@@ -16,7 +16,11 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tonic::{Request, Response, Status};
 
+use super::buffers::{Buffers, Pressure};
 use crate::status::Refusal;
+
+/// The long polls, and the streams, that all requesters share equally however short memory is. They take about 22 MiB.
+const FEW_CALLS: usize = 1_024;
 
 /// The memory of a server for requests and answers. Clones share the same counters.
 #[derive(Debug, Clone)]
@@ -25,6 +29,9 @@ pub struct Memory(Arc<ServerCounters>);
 /// The counters of the whole server.
 #[derive(Debug)]
 struct ServerCounters {
+    /// The node's memory limit, and how much it uses, in bytes.
+    limit: AtomicUsize,
+    used: AtomicUsize,
     /// Bytes of unsent answers.
     unsent: AtomicUsize,
     /// Bytes of unfinished requests.
@@ -93,6 +100,8 @@ impl Memory {
     /// For a node in which so many receives may wait for messages. One requester gets half of them.
     pub fn new(waiting_receives: usize) -> Self {
         Self(Arc::new(ServerCounters {
+            limit: AtomicUsize::new(usize::MAX),
+            used: AtomicUsize::new(0),
             unsent: AtomicUsize::new(0),
             partial: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
@@ -102,6 +111,26 @@ impl Memory {
             max_streams: waiting_receives.max(limits::STREAMS),
             requesters: Mutex::default(),
         }))
+    }
+
+    /// Reports the node's memory limit, and how much of it the node uses, in bytes. Until then it has no limit.
+    pub fn observe(&self, limit: usize, used: usize) {
+        self.0.limit.store(limit, Ordering::Relaxed);
+        self.0.used.store(used, Ordering::Relaxed);
+    }
+
+    /// The limit that was last reported.
+    pub fn limit(&self) -> Option<usize> {
+        Some(self.buffers().limit).filter(|limit| *limit != usize::MAX)
+    }
+
+    /// How close the node is to that limit.
+    pub fn pressure(&self) -> Pressure {
+        self.buffers().pressure()
+    }
+
+    fn buffers(&self) -> Buffers {
+        Buffers { limit: self.0.limit.load(Ordering::Relaxed), used: self.0.used.load(Ordering::Relaxed) }
     }
 
     /// A share for one connection from this address. `None`: an address of its own.
@@ -275,14 +304,15 @@ impl Share {
     pub(crate) fn has_room(&self) -> bool {
         let (Connection { all, own, .. }, requester) = (&*self.0, &*self.1);
         let [own, requester] = [&own.unsent, &requester.unsent].map(|unsent| unsent.load(Ordering::Relaxed));
-        let has_place = requester < limits::UNSENT_BYTES_ALL / 2 && all.unsent_bytes() < limits::UNSENT_BYTES_ALL;
+        let most = all.buffers().unsent();
+        let has_place = requester < most.of_requester && all.unsent_bytes() < most.of_all;
         own <= limits::SMALL_ANSWER_BYTES || (own < limits::UNSENT_BYTES && has_place)
     }
 
     /// Whether the next answer may be large. Connections are cheap, so one large answer for each would have no bound.
     fn allows_large_answer(&self) -> bool {
-        let (all, most) = (&self.0.all, limits::UNSENT_BYTES_ALL / 2 * 3);
-        self.1.unsent.load(Ordering::Relaxed) < most / 2 && all.unsent_bytes() < most
+        let (all, most) = (&self.0.all, self.0.all.buffers().unsent());
+        self.1.unsent.load(Ordering::Relaxed) < most.of_requester / 2 * 3 && all.unsent_bytes() < most.of_all / 2 * 3
     }
 
     /// The `max_bytes` for a receive that has `asked` for so many. 0 stands for the default in both.
@@ -326,14 +356,26 @@ impl Share {
             (&requester.waiting, limits::PARTIAL_CALLS_OF_ADDRESS),
             (&all.0.waiting, limits::PARTIAL_CALLS),
         ];
-        add_to_all(counters, 1, limits::PARTIAL_CALLS_MODEST).then(|| Partial { share: self.clone(), bytes: 0 })
+        self.add_call(counters, limits::PARTIAL_CALLS_MODEST).then(|| Partial { share: self.clone(), bytes: 0 })
+    }
+
+    /// As [`add_to_all`], for one more call that waits. It also needs memory that no buffer counts.
+    fn add_call<const N: usize>(&self, counters: [(&AtomicUsize, usize); N], modest: usize) -> bool {
+        let [own, requester] = [0, 1].map(|at| counters[at].0.load(Ordering::Relaxed));
+        let has_few = || requester < FEW_CALLS.div_ceil(self.0.all.0.requesters.lock().len().max(1));
+        let has_memory = match self.0.all.pressure() {
+            Pressure::Low => true,
+            Pressure::High => own < modest || has_few(),
+            Pressure::Critical => has_few(),
+        };
+        has_memory && add_to_all(counters, 1, modest)
     }
 
     /// Counts a receive, which may wait for messages. `None`: too many of this requester do.
     pub(crate) fn receive(&self) -> Option<Receiving> {
         let (Connection { all, own, .. }, requester) = (&*self.0, &*self.1);
         let counters = [(&own.receives, usize::MAX), (&requester.receives, all.0.receives)];
-        add_to_all(counters, 1, limits::RECEIVES_MODEST).then(|| Receiving(self.clone()))
+        self.add_call(counters, limits::RECEIVES_MODEST).then(|| Receiving(self.clone()))
     }
 
     /// The counters of open streams, each with its limit.
@@ -344,16 +386,17 @@ impl Share {
 
     /// Counts a stream of requests. `None`: there are too many.
     pub(super) fn open_stream(&self) -> Option<OpenStream> {
-        add_to_all(self.streams(), 1, limits::STREAMS_MODEST).then(|| OpenStream(self.clone()))
+        self.add_call(self.streams(), limits::STREAMS_MODEST).then(|| OpenStream(self.clone()))
     }
 
     /// The counters of the requests of streams, each with its limit.
     fn in_progress(&self) -> [(&AtomicUsize, usize); 3] {
         let (Connection { all, own, .. }, requester) = (&*self.0, &*self.1);
+        let most = all.buffers().in_progress();
         [
             (&own.in_progress, limits::IN_PROGRESS_BYTES),
-            (&requester.in_progress, limits::IN_PROGRESS_BYTES_ALL / 2),
-            (&all.0.in_progress, limits::IN_PROGRESS_BYTES_ALL),
+            (&requester.in_progress, most.of_requester),
+            (&all.0.in_progress, most.of_all),
         ]
     }
 
@@ -457,10 +500,11 @@ impl Partial {
     /// Counts more bytes of the request. Returns false if there is no room for them.
     pub(super) fn grow(&mut self, bytes: usize) -> bool {
         let (Connection { all, own, .. }, requester) = (&*self.share.0, &*self.share.1);
+        let most = all.buffers().partial();
         let counters = [
             (&own.partial, limits::PARTIAL_BYTES),
-            (&requester.partial, limits::PARTIAL_BYTES_ALL / 2),
-            (&all.0.partial, limits::PARTIAL_BYTES_ALL),
+            (&requester.partial, most.of_requester),
+            (&all.0.partial, most.of_all),
         ];
         let has_room = add_to_all(counters, bytes, limits::PARTIAL_BYTES_MODEST);
         self.bytes += if has_room { bytes } else { 0 };
@@ -509,111 +553,4 @@ impl AsRef<[u8]> for Sending {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_answer_counts_until_its_bytes_are_gone() {
-        let memory = Memory::new(2);
-        let (share, outbox) = (memory.share(None), Outbox::default());
-        outbox.put(share.hold(limits::UNSENT_BYTES).expect("room"));
-        assert!(share.hold(1).is_none(), "it has not been sent");
-        assert!(memory.share(None).hold(1).is_some(), "others have their own");
-        let bytes = outbox.sending(Bytes::from_static(b"answer"));
-        let part = bytes.slice(1..3);
-        drop(bytes);
-        assert_eq!(memory.unsent_bytes(), limits::UNSENT_BYTES, "a part is still to be sent");
-        drop(part);
-        assert_eq!(memory.unsent_bytes(), 0);
-        assert!(share.has_room());
-    }
-
-    #[test]
-    fn many_connections_that_do_not_read_leave_room_for_small_answers_and_for_other_addresses() {
-        let memory = Memory::default();
-        let hold = |host: u8, bytes| memory.share(Some([10, 0, 0, host].into())).hold(bytes);
-        let unread: Vec<_> = (0..1_000).filter_map(|_| hold(1, 4 << 20)).collect();
-        assert_eq!((unread.len(), memory.unsent_bytes()), (96, 384 << 20));
-        assert!(hold(1, limits::SMALL_ANSWER_BYTES).is_some() && hold(2, 4 << 20).is_some());
-        let max_bytes =
-            |host: u8| [0, 9, 1 << 20].map(|asked| memory.share(Some([10, 0, 0, host].into())).max_bytes(asked));
-        assert_eq!([max_bytes(1), max_bytes(2)], [[64 << 10, 9, 64 << 10], [0, 9, 1 << 20]]);
-    }
-
-    #[tokio::test]
-    async fn room_is_told() {
-        let share = Share::default();
-        let held = share.hold(limits::UNSENT_BYTES).expect("room");
-        let waiting = tokio::spawn({
-            let share = share.clone();
-            async move { share.room().await }
-        });
-        tokio::task::yield_now().await;
-        assert!(!waiting.is_finished());
-        drop(held);
-        waiting.await.expect("told");
-    }
-
-    #[test]
-    fn one_address_leaves_places_for_others() {
-        let memory = Memory::new(4);
-        let [greedy, other] = [1, 2].map(|last| Some(IpAddr::from([10, 0, 0, last])));
-        let (first, second) = (memory.share(greedy), memory.share(greedy));
-        let waiting: Vec<_> = (0..limits::PARTIAL_CALLS_OF_ADDRESS).map(|_| first.wait().expect("room")).collect();
-        let modest: Vec<_> = (0..limits::PARTIAL_CALLS_MODEST).map(|_| second.wait().expect("room")).collect();
-        let receives = [&first, &first, &second].map(|share| share.receive().expect("room"));
-        assert!(second.wait().is_none() && second.receive().is_none(), "it has another connection, but one address");
-        assert!(memory.share(other).wait().is_some() && memory.share(other).receive().is_some());
-        drop((waiting, modest, receives));
-        assert!(second.wait().is_some() && second.receive().is_some());
-        drop((first, second));
-        assert!(memory.0.requesters.lock().is_empty(), "no address is kept without a connection");
-    }
-
-    #[test]
-    fn a_network_of_ipv6_is_one_address_and_an_identity_goes_before_it() {
-        let memory = Memory::new(2);
-        let from = |address: &str| memory.share(Some(address.parse().expect("an address")));
-        let (proxy, neighbour, far) = (from("2001:db8::1"), from("2001:db8::2"), from("10.0.0.1"));
-        let _stranger = proxy.receive().expect("room");
-        assert!(neighbour.receive().is_none() && far.receive().is_some());
-        let _kitchen = proxy.for_identity("kitchen").receive().expect("room, although its address has none");
-        assert!(far.for_identity("kitchen").receive().is_none(), "it is the same from another address");
-        assert!(proxy.for_identity("bar").receive().is_some());
-        assert_eq!(memory.0.requesters.lock().len(), 3, "two addresses, and the identity that has a call");
-    }
-
-    #[test]
-    fn a_modest_connection_finds_room_that_greedy_ones_have_used_up() {
-        let memory = Memory::default();
-        let begin = |host: u8, bytes| {
-            let mut partial = memory.share(Some([10, 0, 0, host].into())).wait()?;
-            partial.grow(bytes).then_some(partial)
-        };
-        let until_refused = |host, bytes| std::iter::from_fn(|| begin(host, bytes)).collect::<Vec<_>>();
-        let first = until_refused(1, limits::PARTIAL_BYTES);
-        assert_eq!(memory.partial_bytes(), limits::PARTIAL_BYTES_ALL / 2, "the share of one address");
-        let second = until_refused(2, limits::PARTIAL_BYTES);
-        assert!(begin(3, limits::PARTIAL_BYTES_MODEST + 1).is_none());
-        let modest = [1, 3, 4].map(|host| until_refused(host, limits::PARTIAL_BYTES_MODEST));
-        assert!(!modest[0].is_empty() && !modest[1].is_empty());
-        assert_eq!(memory.partial_bytes(), limits::PARTIAL_BYTES_ALL / 2 * 3);
-        drop((first, second, modest));
-        assert_eq!(until_refused(1, 0).len(), limits::PARTIAL_CALLS_OF_ADDRESS / 2 * 3);
-        assert_eq!(memory.partial_bytes(), 0);
-    }
-
-    #[test]
-    fn requests_in_part_are_bounded_for_each_connection() {
-        let memory = Memory::new(2);
-        let share = memory.share(None);
-        let mut waiting: Vec<_> = (0..limits::PARTIAL_CALLS_OF_ADDRESS).map(|_| share.wait().expect("room")).collect();
-        assert!(share.wait().is_none());
-        let first = &mut waiting[0];
-        assert!(first.grow(limits::PARTIAL_BYTES) && !first.grow(1));
-        assert_eq!(memory.partial_bytes(), limits::PARTIAL_BYTES);
-        drop(waiting);
-        assert_eq!(memory.partial_bytes(), 0);
-        assert!(share.wait().is_some_and(|mut partial| partial.grow(limits::PARTIAL_BYTES)));
-    }
-}
+mod tests;

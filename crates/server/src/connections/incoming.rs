@@ -138,6 +138,11 @@ impl Connection {
         self.line.prove();
     }
 
+    fn wrote(&self, bytes: usize) -> usize {
+        self.line.carry(bytes);
+        bytes
+    }
+
     fn check(&self) -> io::Result<()> {
         if self.line.is_cut() {
             return Err(io::Error::new(ErrorKind::ConnectionAborted, "the connection made room for others"));
@@ -210,6 +215,7 @@ impl AsyncRead for Connection {
         this.reading_since = read.is_ready().then_some(since);
         if bytes > 0 {
             this.line.heard();
+            this.line.carry(bytes);
         }
         if let Some((missing, timeout)) = &mut this.preface {
             *missing = missing.saturating_sub(bytes);
@@ -228,7 +234,7 @@ impl AsyncRead for Connection {
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.check()?;
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        Pin::new(&mut self.stream).poll_write(context, bytes).map_ok(|bytes| self.wrote(bytes))
     }
 
     fn poll_write_vectored(
@@ -237,7 +243,7 @@ impl AsyncWrite for Connection {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         self.check()?;
-        Pin::new(&mut self.stream).poll_write_vectored(context, slices)
+        Pin::new(&mut self.stream).poll_write_vectored(context, slices).map_ok(|bytes| self.wrote(bytes))
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
@@ -11,6 +11,11 @@ use tokio::time::Instant;
 use super::overflow::Budget;
 use super::{Connections, Why};
 use crate::listen::Port;
+
+/// The memory of a call that waits, or of a connection without calls.
+const CALL_BYTES: usize = 24 << 10;
+/// The size of a large message.
+const BUFFER_BYTES: usize = 4 << 20;
 
 /// One connection. It counts as open until its socket is dropped.
 #[derive(Debug)]
@@ -22,6 +27,8 @@ pub(super) struct Line {
     pub(super) network_budget: Arc<Budget>,
     use_: Mutex<Use>,
     cut: AtomicBool,
+    /// The bytes that it has ever read and written.
+    carried: AtomicUsize,
     /// Wakes the task that reads from the socket.
     pub(super) reader: AtomicWaker,
 }
@@ -54,7 +61,16 @@ impl Line {
         now: Instant,
     ) -> Arc<Self> {
         let use_ = Mutex::new(Use { calls: 0, events: 0, idle: Idle { called: false, since: now } });
-        Arc::new(Self { id, port, from, network_budget, use_, cut: AtomicBool::new(false), reader: AtomicWaker::new() })
+        Arc::new(Self {
+            id,
+            port,
+            from,
+            network_budget,
+            use_,
+            cut: AtomicBool::new(false),
+            carried: AtomicUsize::new(0),
+            reader: AtomicWaker::new(),
+        })
     }
 
     /// The idle time of the connection. `None`: it has a call, or is being closed.
@@ -75,6 +91,17 @@ impl Line {
         if self.port.port == Port::Peers {
             self.use_.lock().idle.since = self.port.clock.now();
         }
+    }
+
+    /// Notes that so many bytes were read or written.
+    pub(super) fn carry(&self, bytes: usize) {
+        self.carried.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// About how much memory it may hold, in bytes. Each open call can keep a buffer for the largest message that it has carried.
+    pub(super) fn weight(&self) -> usize {
+        let calls = self.use_.lock().calls;
+        (calls + 1) * CALL_BYTES + self.carried.load(Ordering::Relaxed).min(calls.saturating_mul(BUFFER_BYTES))
     }
 
     /// Closes the connection at once. Its reads and writes fail.

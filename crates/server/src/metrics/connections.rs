@@ -3,7 +3,7 @@
 use super::page::{Family, Labels};
 use crate::connections::{Connections, Ports, Why};
 
-pub(super) fn families(ports: &Ports) -> [Family; 7] {
+pub(super) fn families(ports: &Ports) -> [Family; 8] {
     let labels = |port: &Connections| -> Labels { vec![("port", port.port.name().to_owned())] };
     let closed = ports.all().into_iter().flat_map(|port| {
         Why::ALL.map(|why| {
@@ -30,7 +30,7 @@ pub(super) fn families(ports: &Ports) -> [Family; 7] {
         ),
         Family::counters(
             "ticketrail_connections_closed",
-            "Connections that the server has closed: made_room and full at the connection limit; silent and idle for inactivity.",
+            "Connections that the server has closed: made_room and full at the connection limit; silent and idle for inactivity; memory near the memory limit.",
             closed,
         ),
         Family::counters(
@@ -47,6 +47,11 @@ pub(super) fn families(ports: &Ports) -> [Family; 7] {
             "ticketrail_grpc_partial_bytes",
             "Bytes of requests that have not arrived in full.",
             ports.memory.partial_bytes(),
+        ),
+        Family::gauge(
+            "ticketrail_memory_limit_bytes",
+            "The memory limit of the control group, or the machine's memory if that is less. The limits for clients follow it.",
+            ports.memory.limit(),
         ),
     ]
 }

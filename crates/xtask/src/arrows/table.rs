@@ -316,6 +316,7 @@ pub(super) const CRATES: &[Row] = &[
         uses: &[
             "ticketrail-cluster-tests",
             "ticketrail-client",
+            "ticketrail-proto",
             "ticketrail-disk",
             "ticketrail-history",
             "ticketrail-load",

@@ -1,0 +1,147 @@
+use super::*;
+
+#[test]
+fn an_answer_counts_until_its_bytes_are_gone() {
+    let memory = Memory::new(2);
+    let (share, outbox) = (memory.share(None), Outbox::default());
+    outbox.put(share.hold(limits::UNSENT_BYTES).expect("room"));
+    assert!(share.hold(1).is_none(), "it has not been sent");
+    assert!(memory.share(None).hold(1).is_some(), "others have their own");
+    let bytes = outbox.sending(Bytes::from_static(b"answer"));
+    let part = bytes.slice(1..3);
+    drop(bytes);
+    assert_eq!(memory.unsent_bytes(), limits::UNSENT_BYTES, "a part is still to be sent");
+    drop(part);
+    assert_eq!(memory.unsent_bytes(), 0);
+    assert!(share.has_room());
+}
+
+#[test]
+fn many_connections_that_do_not_read_leave_room_for_small_answers_and_for_other_addresses() {
+    let memory = Memory::default();
+    let hold = |host: u8, bytes| memory.share(Some([10, 0, 0, host].into())).hold(bytes);
+    let unread: Vec<_> = (0..1_000).filter_map(|_| hold(1, 4 << 20)).collect();
+    assert_eq!((unread.len(), memory.unsent_bytes()), (96, 384 << 20));
+    assert!(hold(1, limits::SMALL_ANSWER_BYTES).is_some() && hold(2, 4 << 20).is_some());
+    let max_bytes =
+        |host: u8| [0, 9, 1 << 20].map(|asked| memory.share(Some([10, 0, 0, host].into())).max_bytes(asked));
+    assert_eq!([max_bytes(1), max_bytes(2)], [[64 << 10, 9, 64 << 10], [0, 9, 1 << 20]]);
+}
+
+#[tokio::test]
+async fn room_is_told() {
+    let share = Share::default();
+    let held = share.hold(limits::UNSENT_BYTES).expect("room");
+    let waiting = tokio::spawn({
+        let share = share.clone();
+        async move { share.room().await }
+    });
+    tokio::task::yield_now().await;
+    assert!(!waiting.is_finished());
+    drop(held);
+    waiting.await.expect("told");
+}
+
+#[test]
+fn one_address_leaves_places_for_others() {
+    let memory = Memory::new(4);
+    let [greedy, other] = [1, 2].map(|last| Some(IpAddr::from([10, 0, 0, last])));
+    let (first, second) = (memory.share(greedy), memory.share(greedy));
+    let waiting: Vec<_> = (0..limits::PARTIAL_CALLS_OF_ADDRESS).map(|_| first.wait().expect("room")).collect();
+    let modest: Vec<_> = (0..limits::PARTIAL_CALLS_MODEST).map(|_| second.wait().expect("room")).collect();
+    let receives = [&first, &first, &second].map(|share| share.receive().expect("room"));
+    assert!(second.wait().is_none() && second.receive().is_none(), "it has another connection, but one address");
+    assert!(memory.share(other).wait().is_some() && memory.share(other).receive().is_some());
+    drop((waiting, modest, receives));
+    assert!(second.wait().is_some() && second.receive().is_some());
+    drop((first, second));
+    assert!(memory.0.requesters.lock().is_empty(), "no address is kept without a connection");
+}
+
+#[test]
+fn a_network_of_ipv6_is_one_address_and_an_identity_goes_before_it() {
+    let memory = Memory::new(2);
+    let from = |address: &str| memory.share(Some(address.parse().expect("an address")));
+    let (proxy, neighbour, far) = (from("2001:db8::1"), from("2001:db8::2"), from("10.0.0.1"));
+    let _stranger = proxy.receive().expect("room");
+    assert!(neighbour.receive().is_none() && far.receive().is_some());
+    let _kitchen = proxy.for_identity("kitchen").receive().expect("room, although its address has none");
+    assert!(far.for_identity("kitchen").receive().is_none(), "it is the same from another address");
+    assert!(proxy.for_identity("bar").receive().is_some());
+    assert_eq!(memory.0.requesters.lock().len(), 3, "two addresses, and the identity that has a call");
+}
+
+#[test]
+fn a_modest_connection_finds_room_that_greedy_ones_have_used_up() {
+    let memory = Memory::default();
+    let begin = |host: u8, bytes| {
+        let mut partial = memory.share(Some([10, 0, 0, host].into())).wait()?;
+        partial.grow(bytes).then_some(partial)
+    };
+    let until_refused = |host, bytes| std::iter::from_fn(|| begin(host, bytes)).collect::<Vec<_>>();
+    let first = until_refused(1, limits::PARTIAL_BYTES);
+    assert_eq!(memory.partial_bytes(), limits::PARTIAL_BYTES_ALL / 2, "the share of one address");
+    let second = until_refused(2, limits::PARTIAL_BYTES);
+    assert!(begin(3, limits::PARTIAL_BYTES_MODEST + 1).is_none());
+    let modest = [1, 3, 4].map(|host| until_refused(host, limits::PARTIAL_BYTES_MODEST));
+    assert!(!modest[0].is_empty() && !modest[1].is_empty());
+    assert_eq!(memory.partial_bytes(), limits::PARTIAL_BYTES_ALL / 2 * 3);
+    drop((first, second, modest));
+    assert_eq!(until_refused(1, 0).len(), limits::PARTIAL_CALLS_OF_ADDRESS / 2 * 3);
+    assert_eq!(memory.partial_bytes(), 0);
+}
+
+#[test]
+fn requests_in_part_are_bounded_for_each_connection() {
+    let memory = Memory::new(2);
+    let share = memory.share(None);
+    let mut waiting: Vec<_> = (0..limits::PARTIAL_CALLS_OF_ADDRESS).map(|_| share.wait().expect("room")).collect();
+    assert!(share.wait().is_none());
+    let first = &mut waiting[0];
+    assert!(first.grow(limits::PARTIAL_BYTES) && !first.grow(1));
+    assert_eq!(memory.partial_bytes(), limits::PARTIAL_BYTES);
+    drop(waiting);
+    assert_eq!(memory.partial_bytes(), 0);
+    assert!(share.wait().is_some_and(|mut partial| partial.grow(limits::PARTIAL_BYTES)));
+}
+
+#[test]
+fn a_limit_on_the_node_bounds_all_buffers_and_can_change() {
+    let memory = Memory::default();
+    let share = |host: u8| memory.share(Some([10, 0, 0, host].into()));
+    let all_that_fits = || {
+        let hosts = || (1..=20).flat_map(|host| [host; 200]);
+        let partial: Vec<_> = hosts().filter_map(|host| share(host).partial(1 << 20).ok()).collect();
+        let charged: Vec<_> = hosts().filter_map(|host| share(host).charge(1 << 20)).collect();
+        let unsent: Vec<_> = hosts().filter_map(|host| share(host).hold(1 << 20)).collect();
+        [partial.len(), charged.len(), unsent.len()]
+    };
+    for (limit_mib, used_mib, mib) in
+        [(1_024, 100, [96, 64, 192]), (1_024, 800, [48, 32, 96]), (4_096, 800, [384, 256, 768])]
+    {
+        memory.observe(limit_mib << 20, used_mib << 20);
+        assert_eq!(all_that_fits(), mib, "{used_mib} of {limit_mib} MiB");
+    }
+}
+
+#[test]
+fn short_memory_stops_first_the_heavy_connections_and_then_the_heavy_clients() {
+    let memory = Memory::default();
+    let share = |host: u8| memory.share(Some([10, 0, 0, host].into()));
+    let heavy = share(1);
+    let _held: Vec<_> = (0..FEW_CALLS).map(|_| (heavy.receive(), heavy.open_stream(), heavy.wait())).collect();
+    let gets = |share: &Share| [share.receive().is_some(), share.open_stream().is_some(), share.wait().is_some()];
+    for (used, expected) in [(5, [true; 3]), (6, [false, true, true]), (7, [false, false, true]), (5, [true; 3])] {
+        memory.observe(8 << 30, used << 30);
+        assert_eq!([&heavy, &share(1), &share(2)].map(gets), expected.map(|gets| [gets; 3]), "{used} of 8 GiB");
+    }
+}
+
+#[test]
+fn many_clients_together_add_few_calls_to_a_node_that_is_nearly_full() {
+    let memory = Memory::default();
+    memory.observe(8 << 30, 7 << 30);
+    let shares: Vec<_> = (1..=128).map(|host| memory.share(Some([10, 0, 0, host].into()))).collect();
+    let polls: Vec<_> = shares.iter().flat_map(|share| (0..1_000).map_while(|_| share.receive())).collect();
+    assert_eq!(polls.len(), FEW_CALLS);
+}

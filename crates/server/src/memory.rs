@@ -1,0 +1,158 @@
+//! The memory that this process may use, and how much it does. The limits for clients follow both.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ticketrail_api::Pressure;
+use tokio::time::sleep;
+
+use crate::connections::{Ports, Shedding};
+
+/// How often the process looks at its memory. Clients cannot fill a quarter of a container's in that time.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The same once it uses half of it.
+const LOOK_CLOSELY_EVERY: Duration = Duration::from_millis(25);
+/// How often it reads its limit. Kubernetes can resize a running container.
+const LIMIT_EVERY: Duration = Duration::from_secs(2);
+
+/// Keeps the `ports` informed, for ever. Ends at once on a system that does not tell.
+pub(crate) async fn watch(ports: Ports) {
+    let (root, memory) = (Path::new("/"), &ports.memory);
+    let (mut warned, mut shedding, mut used) = (Pressure::Low, Shedding::default(), 0);
+    // These files are in the kernel's memory, so reading them does not wait. If no more files can be opened, the last readings stay.
+    loop {
+        let groups = Groups::of(root);
+        let Some(limit) = groups.limit(root).or(memory.limit()) else {
+            return tracing::info!("this system shows no memory limit, so the limits for clients follow none");
+        };
+        if memory.limit() != Some(limit) {
+            tracing::info!(limit_mib = limit >> 20, "the limits for clients follow this memory limit");
+        }
+        let mut waited = Duration::ZERO;
+        while waited < LIMIT_EVERY {
+            used = groups.used(root).unwrap_or(used);
+            memory.observe(limit, used);
+            let (used_mib, limit_mib) = (used >> 20, limit >> 20);
+            if memory.pressure() > warned {
+                warned = memory.pressure();
+                tracing::warn!(used_mib, limit_mib, "memory is short: heavy clients are refused with RATE_LIMITED");
+            }
+            let closed = shedding.look([&ports.clients, &ports.http], limit, used);
+            if closed > 0 {
+                tracing::warn!(used_mib, limit_mib, closed, "memory is running out: closed the heaviest connections");
+            }
+            let pause = if used < limit / 2 {
+                warned = Pressure::Low;
+                LOOK_EVERY
+            } else {
+                LOOK_CLOSELY_EVERY
+            };
+            sleep(pause).await;
+            waited += pause;
+        }
+    }
+}
+
+/// The folders of this process's control group and of its parents, in that order, for each version of control groups.
+struct Groups {
+    first: Vec<PathBuf>,
+    second: Vec<PathBuf>,
+}
+
+impl Groups {
+    fn of(root: &Path) -> Self {
+        let listed = read(&root.join("proc/self/cgroup"));
+        let folders = |wanted: &str, mount: &str| {
+            let mut groups = listed.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
+            let group = groups.find(|(controllers, _)| controllers.split(',').any(|controller| controller == wanted));
+            // A container may have its own group mounted in the place of the root, which is the last of these.
+            let ancestors =
+                group.into_iter().flat_map(|(_, group)| Path::new(group.trim_start_matches('/')).ancestors());
+            ancestors.map(|group| root.join(mount).join(group)).filter(|folder| folder.is_dir()).collect()
+        };
+        Self { first: folders("memory", "sys/fs/cgroup/memory"), second: folders("", "sys/fs/cgroup") }
+    }
+
+    /// The least of their limits and the machine's memory, in bytes.
+    fn limit(&self, root: &Path) -> Option<usize> {
+        let machine = number(&read(&root.join("proc/meminfo")), "MemTotal:").and_then(|kib| kib.checked_mul(1_024));
+        // This has the limits of the parents too, which a container cannot see.
+        let first =
+            self.first.first().and_then(|own| number(&read(&own.join("memory.stat")), "hierarchical_memory_limit "));
+        // Beyond `memory.high`, the kernel nearly stops a process without swap.
+        let second =
+            self.second.iter().flat_map(|group| ["memory.max", "memory.high"].map(|file| read(&group.join(file))));
+        second.filter_map(|text| text.trim().parse().ok()).chain(first).chain(machine).min()
+    }
+
+    /// The anonymous memory of this process, in bytes. Version 2 also counts the buffers of its group's sockets.
+    fn used(&self, root: &Path) -> Option<usize> {
+        let anonymous = number(&read(&root.join("proc/self/status")), "RssAnon:")?.saturating_mul(1_024);
+        let sockets = self.second.first().and_then(|own| number(&read(&own.join("memory.stat")), "sock "));
+        Some(anonymous.saturating_add(sockets.unwrap_or(0)))
+    }
+}
+
+/// Empty if there is no such file.
+fn read(file: &Path) -> String {
+    fs::read_to_string(file).unwrap_or_default()
+}
+
+/// The number in a line such as `MemTotal: 512 kB`.
+fn number(text: &str, name: &str) -> Option<usize> {
+    text.lines().find_map(|line| line.strip_prefix(name))?.split_whitespace().next()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MACHINE: (&str, &str) = ("proc/meminfo", "MemTotal:        8388608 kB\n");
+    const GIB: &str = "1073741824\n";
+
+    /// The limit and the use in MiB, of a process in these `groups`.
+    fn mib(groups: &str, files: &[(&str, &str)]) -> [Option<usize>; 2] {
+        let root = tempfile::tempdir().expect("a directory");
+        for (file, text) in [files, &[("proc/self/cgroup", groups)]].concat() {
+            let path = root.path().join(file.replace('~', "sys/fs/cgroup"));
+            fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
+            fs::write(path, text).expect("a file");
+        }
+        let groups = Groups::of(root.path());
+        [groups.limit(root.path()), groups.used(root.path())].map(|bytes| Some(bytes? >> 20))
+    }
+
+    #[test]
+    fn the_lowest_limit_of_version_2_counts() {
+        let container = |max| mib("0::/\n", &[MACHINE, ("~/memory.max", max)])[0];
+        assert_eq!([GIB, "max\n", "17179869184\n"].map(container), [1_024, 8_192, 8_192].map(Some));
+        let own = ("~/system.slice/rail.service/memory.max", "2147483648\n");
+        let service = |file| mib("0::/system.slice/rail.service\n", &[MACHINE, own, (file, GIB)])[0];
+        let files = ["~/user.slice/memory.max", "~/system.slice/memory.max", "~/system.slice/rail.service/memory.high"];
+        assert_eq!(files.map(service), [2_048, 1_024, 1_024].map(Some));
+    }
+
+    #[test]
+    fn version_1_tells_the_lowest_limit_itself() {
+        let groups = "5:cpu,cpuacct:/pods/a\n4:memory:/pods/a\n0::/\n";
+        let limited = "cache 0\nhierarchical_memory_limit 1073741824\n";
+        let none = ("~/memory/memory.stat", "hierarchical_memory_limit 9223372036854771712\n");
+        assert_eq!(mib(groups, &[MACHINE, none])[0], Some(8_192));
+        assert_eq!(mib(groups, &[MACHINE, none, ("~/memory/pods/a/memory.stat", limited)])[0], Some(1_024));
+        assert_eq!(mib(groups, &[MACHINE, ("~/memory/memory.stat", limited)])[0], Some(1_024), "mounted as the root");
+    }
+
+    #[test]
+    fn what_is_missing_is_left_out() {
+        assert_eq!(mib("", &[]), [None, None]);
+        assert_eq!(mib("0::/\n", &[("~/memory.max", GIB)]), [Some(1_024), None], "as with systemd's ProcSubset=pid");
+    }
+
+    #[test]
+    fn sockets_count_in_version_2() {
+        let status = ("proc/self/status", "VmRSS:\t  131072 kB\nRssAnon:\t   65536 kB\n");
+        assert_eq!(mib("0::/\n", &[status])[1], Some(64));
+        assert_eq!(mib("0::/\n", &[status, ("~/memory.stat", "anon 9\nsock 2097152\n")])[1], Some(66));
+    }
+}
