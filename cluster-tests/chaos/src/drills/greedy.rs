@@ -109,7 +109,7 @@ fn run(scene: &mut Scene) -> anyhow::Result<()> {
         scene.say(format!("with {}: {refused} refusals, and at most {peak_mib} MiB", greed.name));
     }
     drop(calls);
-    // Nobody finishes its messages.
+    // No worker acks the messages of this queue, and the final check expects all queues to be empty.
     runtime.block_on(client.admin().delete_queue(LARGE))?;
     drop((client, runtime));
     scene.nemesis.end(FAULT, &name, "gone");

@@ -9,7 +9,8 @@ use crate::MESSAGE_BYTES;
 
 /// The memory of a busy node apart from its clients: caches, write buffers and the newest entries.
 const OWN_BYTES: usize = 256 << 20;
-/// The least that one client may have of a buffer: the largest request, as it was sent and decompressed. Half of that still holds one.
+/// A client's smallest share of a buffer. It holds the largest request twice: as it was sent, and decompressed. Under pressure the share is
+/// halved, and still holds that request once.
 const LARGEST: usize = 2 * MESSAGE_BYTES;
 
 /// How close a node is to its memory limit.
