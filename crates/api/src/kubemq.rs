@@ -164,15 +164,8 @@ impl Kubemq for KubemqApi {
             work.peek(&channel, max, timeout).await
         } else {
             let wait = seconds(wait_time_seconds).min(call::wait_within(timeout));
-            let take = Take {
-                channel,
-                max,
-                max_bytes: share.max_bytes(0),
-                wait,
-                auto_ack: true,
-                lease_ms: 0,
-                worker: client_id,
-            };
+            let take =
+                Take { channel, max, share: share.clone(), wait, auto_ack: true, lease_ms: 0, worker: client_id };
             work.take(take).await.map(|taken| taken.into_iter().map(|taken| taken.message).collect())
         };
         let (messages, error) = match found {

@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::Settings;
+use crate::auto_ack;
 use crate::call::{self, Changed};
 use crate::convert::field::{self, duration_of_ms};
 use crate::convert::{cancel, message, receive, settle, singleton};
@@ -71,6 +72,9 @@ impl QueueApi {
     pub(crate) async fn waits_for_queues(&self, receive: &Receive, timeout: Duration) -> Result<bool, Refusal> {
         let Some(queue) = receive.queues.first().filter(|_| self.settings.auto_create) else { return Ok(false) };
         let known = call::makes_queues(&self.handle, &queue.namespace, Freshness::StaleOk, timeout).await?;
+        if self.handle.other_leader().is_none() {
+            return Ok(known);
+        }
         // A follower is a little behind. That matters only if the queue is missing.
         let node = self.handle.unguarded();
         let (found, _) = call::ask(&node, Query::Queue(queue.clone()), Freshness::StaleOk, timeout).await?;
@@ -252,18 +256,16 @@ impl QueueService for QueueApi {
         }
         let wait = deadline.map_or(wait, |deadline| wait.min(call::wait_within(deadline)));
         let auto_create = self.waits_for_queues(&receive, timeout).await?;
-        let place = share.receive();
-        // Without a place to wait, it still gets the messages that are ready.
-        let is_cut_short = place.is_none() && !wait.is_zero();
-        let wait = if is_cut_short { Duration::ZERO } else { wait };
-        let receiving = self.handle.receive(ReceiveCall { receive, id, repeat, wait, auto_create });
+        let poll = share.long_poll(wait);
+        let call = ReceiveCall { receive, id, repeat, wait: poll.wait(), auto_create };
+        let receiving = auto_ack::receive(&self.handle, &share, call);
         let Deliveries { deliveries, reply, origin, waited } = match deadline {
             // If the deadline passes, the future is dropped, and the messages that it has leased are released.
             Some(deadline) => tokio::time::timeout(deadline, receiving).await.unwrap_or(Err(CallError::Unknown)),
             None => receiving.await,
         }
         .map_err(|error| refused::counted(&self.handle, error))?;
-        if is_cut_short && deliveries.is_empty() {
+        if poll.is_refused(&deliveries) {
             return Err(Refusal::too_many_receives().into());
         }
         let skipped = self.handle.skipped();

@@ -2,7 +2,8 @@
 //!
 //! `caller`: tells clients apart. `requester`: whom a call counts for in shared limits.
 //! `sessions`: the node's own sessions, for calls without a request id. `refusals`: counts refused calls for the metrics. `guard`:
-//! what a client may do. `quota`: how much. `observer`: gets each command of a client and its outcome, for traces.
+//! what a client may do. `quota`: how much. `observer`: gets each command of a client and its outcome, for traces. `room`: whether it can
+//! take another reply.
 
 pub(crate) mod caller;
 pub(crate) mod guard;
@@ -10,6 +11,7 @@ pub(crate) mod observer;
 pub(crate) mod quota;
 pub(crate) mod refusals;
 pub(crate) mod requester;
+pub(crate) mod room;
 pub(crate) mod sessions;
 mod workers;
 

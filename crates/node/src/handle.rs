@@ -19,6 +19,7 @@ use ticketrail_core::{
 
 use crate::call::caller::Source;
 use crate::call::refusals::Refused;
+use crate::call::room::Room;
 use crate::call::{
     AcquireCall, Acquired, Call, CallError, Deliveries, Denied, Done, Freshness, Guard, Observer, Origin, Outcome,
     ReceiveCall, Requester, SeenWorkers, WhenDone,
@@ -52,6 +53,8 @@ pub struct Handle {
     whole_lists: bool,
     /// Gets each command of the client, for traces. `None`: the server sends no traces.
     observer: Option<Observer>,
+    /// Asked before a receive is proposed. `None`: there is always room.
+    room: Option<Room>,
 }
 
 /// The node that leads.
@@ -72,6 +75,7 @@ impl Handle {
             guard: None,
             whole_lists: false,
             observer: None,
+            room: None,
         }
     }
 
@@ -106,6 +110,11 @@ impl Handle {
     /// The same handle. From now on, `observer` gets its changes and receives.
     pub fn observed_by(self, observer: Option<Observer>) -> Self {
         Self { observer, ..self }
+    }
+
+    /// The same handle. If `has_room` says no when this node is about to propose a receive, that ends with [`CallError::Overloaded`].
+    pub fn taking_while(self, has_room: Arc<dyn Fn() -> bool + Send + Sync>) -> Self {
+        Self { room: Some(Room(has_room)), ..self }
     }
 
     fn observe(&self, command: &Command) -> Option<WhenDone> {
@@ -196,7 +205,7 @@ impl Handle {
         let when_done = self.observe(&command);
         let received = tokio::select! {
             biased;
-            received = shared.receive(self.source, ReceiveCall { id: self.counted(call.id), ..call }) => received,
+            received = shared.receive(self.source, self.room.clone(), ReceiveCall { id: self.counted(call.id), ..call }) => received,
             denied = self.until_denied(&command) => Err(denied),
         };
         if let Some(when_done) = when_done {

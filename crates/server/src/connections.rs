@@ -12,11 +12,13 @@
 //! - `serve`: one task for each connection, so that an idle one can be closed gracefully;
 //! - `calls`: the calls of a connection run in that task too;
 //! - `overflow`: the task of a busy connection moves to other threads;
+//! - `intake`: clients wait while the node does not know whether it has memory for more bytes;
 //! - `shed`: the heaviest connections are closed before memory runs out.
 
 mod calls;
 mod files;
 mod incoming;
+mod intake;
 mod line;
 mod overflow;
 mod places;
@@ -45,6 +47,7 @@ pub(crate) use self::places::{Place, Stay};
 pub(crate) use self::serve::{Ending, Io, each, until_closed};
 pub(crate) use self::shed::Shedding;
 
+use self::intake::Intake;
 use self::line::Line;
 use self::overflow::Budget;
 use self::places::Places;
@@ -112,6 +115,8 @@ pub(crate) struct Connections {
     idle_timeout: Duration,
     clock: Clock,
     memory: Memory,
+    /// The ports for gRPC and for HTTP share one. That of peers has no limit.
+    pub(crate) intake: Arc<Intake>,
     accepted: AtomicU64,
     overflowed: AtomicU64,
     closed: [AtomicU64; Why::ALL.len()],
@@ -151,6 +156,7 @@ impl Connections {
             idle_timeout,
             clock: Clock::system(),
             memory,
+            intake: Arc::default(),
             accepted: AtomicU64::new(0),
             overflowed: AtomicU64::new(0),
             closed: [const { AtomicU64::new(0) }; Why::ALL.len()],
@@ -164,7 +170,7 @@ impl Connections {
     fn sharing(files: usize, most: usize, reserve: usize, idle_timeout: Duration, memory: &Memory) -> [Arc<Self>; 2] {
         let http = Arc::new(Self { reserve, ..Self::alone(Port::Http, most + reserve, idle_timeout, memory.clone()) });
         let clients = Self::alone(Port::Clients, most, idle_timeout, memory.clone());
-        [Arc::new(Self { borrower: Some((http.clone(), files)), ..clients }), http]
+        [Arc::new(Self { borrower: Some((http.clone(), files)), intake: http.intake.clone(), ..clients }), http]
     }
 
     /// The most connections at this time.

@@ -5,20 +5,27 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ticketrail_api::Pressure;
-use tokio::time::sleep;
+use ticketrail_node::Clock;
+use ticketrail_storage::rocks::release_free_memory;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
 
 use crate::connections::{Ports, Shedding};
 
-/// How often the process looks at its memory. Clients cannot fill a quarter of a container's in that time.
+/// How often the process looks at its memory. Replies cannot fill a quarter of a container's in that time.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// The same once it uses half of it.
 const LOOK_CLOSELY_EVERY: Duration = Duration::from_millis(25);
 /// How often it reads its limit. Kubernetes can resize a running container.
 const LIMIT_EVERY: Duration = Duration::from_secs(2);
+/// Between two looks, clients may send one of so many parts of the memory that is left. A request is copied on its way to the log.
+const INTAKE_PARTS: usize = 4;
+/// What they may send however little is left, in bytes: 10 MB/s.
+const LEAST_INTAKE: usize = 256 << 10;
 
 /// Keeps the `ports` informed, for ever. Ends at once on a system that does not tell.
 pub(crate) async fn watch(ports: Ports) {
-    let (root, memory) = (Path::new("/"), &ports.memory);
+    let (root, clock, memory, intake) = (Path::new("/"), Clock::system(), &ports.memory, &ports.clients.intake);
     let (mut warned, mut shedding, mut used) = (Pressure::Low, Shedding::default(), 0);
     // These files are in the kernel's memory, so reading them does not wait. If no more files can be opened, the last readings stay.
     loop {
@@ -29,16 +36,21 @@ pub(crate) async fn watch(ports: Ports) {
         if memory.limit() != Some(limit) {
             tracing::info!(limit_mib = limit >> 20, "the limits for clients follow this memory limit");
         }
-        let mut waited = Duration::ZERO;
-        while waited < LIMIT_EVERY {
+        let until = clock.now() + LIMIT_EVERY;
+        while clock.now() < until {
             used = groups.used(root).unwrap_or(used);
+            if Pressure::of(limit, used) > Pressure::Low {
+                // No client is refused for memory that is free. This fails only while the process stops.
+                let _ = spawn_blocking(release_free_memory).await;
+                used = groups.used(root).unwrap_or(used);
+            }
             memory.observe(limit, used);
             let (used_mib, limit_mib) = (used >> 20, limit >> 20);
             if memory.pressure() > warned {
                 warned = memory.pressure();
                 tracing::warn!(used_mib, limit_mib, "memory is short: heavy clients are refused with RATE_LIMITED");
             }
-            let closed = shedding.look([&ports.clients, &ports.http], limit, used);
+            let closed = shedding.look([&ports.clients, &ports.http], limit, used, clock.now());
             if closed > 0 {
                 tracing::warn!(used_mib, limit_mib, closed, "memory is running out: closed the heaviest connections");
             }
@@ -48,8 +60,13 @@ pub(crate) async fn watch(ports: Ports) {
             } else {
                 LOOK_CLOSELY_EVERY
             };
-            sleep(pause).await;
-            waited += pause;
+            let room = Shedding::threshold(limit).saturating_sub(used) / INTAKE_PARTS;
+            intake.allow(room.max(LEAST_INTAKE));
+            if room > LEAST_INTAKE {
+                let _ = timeout(pause, intake.wanted()).await;
+            } else {
+                sleep(pause).await;
+            }
         }
     }
 }

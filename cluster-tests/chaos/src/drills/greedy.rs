@@ -2,20 +2,23 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use futures::future::{BoxFuture, try_join_all};
 use futures::stream::{self, FuturesUnordered};
 use futures::{FutureExt as _, StreamExt as _};
-use ticketrail_client::QueueConfig;
+use ticketrail_client::{Pause, QueueConfig};
 use ticketrail_cluster_tests::load;
 use ticketrail_proto::v1::queue_service_client::QueueServiceClient;
-use ticketrail_proto::v1::{ConsumeRequest, ConsumeStart, EnqueueRequest, NewMessage, ProduceRequest, ReceiveRequest};
+use ticketrail_proto::v1::{
+    ConsumeRequest, ConsumeStart, EnqueueRequest, NewMessage, ProduceRequest, ReceiveRequest, RequestId,
+};
 use tokio::time::timeout;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
 use crate::cgroup::Cgroup;
 use crate::scene::Scene;
+use crate::switch::client_address;
 use crate::traffic::usual;
 use crate::world::USUAL;
 
@@ -24,8 +27,8 @@ use super::Drill;
 pub(super) const DRILL: Drill = Drill {
     number: 47,
     name: "greedy",
-    broken: "Each node has 1 GiB, as in the chart. Clients keep idle streams after large requests, open 60,000 long polls, leave replies \
-             unread, flood streams, and send 900 MiB of requests at once.",
+    broken: "Each node has 1 GiB, as in the chart. Clients take 1,200 MiB without acks and read none of it, keep idle streams after large \
+             requests, open 60,000 long polls, leave replies unread, flood streams, and send 900 MiB of requests at once.",
     holds: "They are refused or cut off, no node is killed for its memory, and the usual load is served afterwards.",
     tools: &[],
     setup: USUAL,
@@ -38,8 +41,13 @@ const FAULT: &str = "greedy clients";
 const LARGE: &str = "large";
 const LARGE_MESSAGES: u64 = 600;
 const LARGE_BYTES: usize = 1 << 20;
+/// Has more than fits into a node's memory.
+const TAKEN: &str = "taken";
+const TAKEN_MESSAGES: u64 = 1_200;
 /// Has no messages.
 const EMPTY: &str = "empty";
+/// One client gets only half of a node's buffers.
+const ADDRESSES: usize = 4;
 /// How long each kind of greed has before the next one is added.
 const EACH: Duration = Duration::from_secs(10);
 
@@ -54,7 +62,8 @@ struct Greed {
     call: fn(QueueServiceClient<Channel>) -> Call,
 }
 
-const ALL: [Greed; 5] = [
+const ALL: [Greed; 6] = [
+    Greed { name: "unread messages that need no ack", connections: 50, calls: 10, call: take_unread },
     Greed { name: "idle streams with large buffers", connections: 100, calls: 4, call: idle_after_large },
     Greed { name: "long polls", connections: 60, calls: 1_000, call: poll },
     Greed { name: "unread replies", connections: 150, calls: 4, call: leave_unread },
@@ -69,32 +78,48 @@ fn run(scene: &mut Scene) -> anyhow::Result<()> {
     let (runtime, client) = load::connect(&addresses)?;
     runtime.block_on(async {
         client.admin().create_queue_with(EMPTY, QueueConfig::default()).await?;
-        client.admin().create_queue_with(LARGE, QueueConfig::default().max_depth(LARGE_MESSAGES)).await?;
-        for _ in 0..LARGE_MESSAGES {
-            client.queue(LARGE).send(vec![7; LARGE_BYTES]).await?;
+        for (queue, messages) in [(LARGE, LARGE_MESSAGES), (TAKEN, TAKEN_MESSAGES)] {
+            client.admin().create_queue_with(queue, QueueConfig::default().max_depth(messages)).await?;
+            for _ in 0..messages {
+                client.queue(queue).send(vec![7; LARGE_BYTES]).await?;
+            }
         }
+        client.admin().pause_queue(TAKEN, Pause::default()).await?;
         anyhow::Ok(())
     })?;
     let leader = scene.load_with(usual(scene.options.short))?.at;
     let (name, endpoint) = (scene.world.name(leader).to_owned(), Endpoint::from_shared(addresses[leader].clone())?);
     scene.nemesis.begin(FAULT, &name, &format!("memory.limit_in_bytes {CAP_MIB} MiB"));
     let (mut calls, mut peak_mib) = (FuturesUnordered::new(), 0);
-    for greed in ALL {
+    for (number, greed) in ALL.into_iter().enumerate() {
         let mut refused = 0;
         let pressed = runtime.block_on(async {
-            for channel in try_join_all((0..greed.connections).map(|_| endpoint.connect())).await? {
+            let from = |at| endpoint.clone().local_address(Some(client_address(at % ADDRESSES).into()));
+            let connecting = (0..greed.connections).map(|at| async move { from(at).connect().await });
+            for channel in try_join_all(connecting).await? {
                 calls.extend((0..greed.calls).map(|_| (greed.call)(QueueServiceClient::new(channel.clone()))));
             }
-            let begun = Instant::now();
+            let (begun, mut is_paused) = (Instant::now(), number == 0);
             while begun.elapsed() < EACH {
                 let count = async {
                     while let Some(ended) = calls.next().await {
-                        refused += u64::from(ended.is_err_and(|status| status.code() == Code::ResourceExhausted));
+                        match ended {
+                            Err(status) if status.code() == Code::ResourceExhausted => refused += 1,
+                            Err(status) if status.code() == Code::InvalidArgument => return status,
+                            _ => {}
+                        }
                     }
-                    std::future::pending::<()>().await;
+                    std::future::pending().await
                 };
-                // It never ends, so this is the pause between two looks at the memory.
-                let _ = timeout(Duration::from_millis(100), count).await;
+                // This is also the pause between two looks at the memory.
+                if let Ok(invalid) = timeout(Duration::from_millis(100), count).await {
+                    bail!("expected greedy calls to be valid, but got {invalid}");
+                }
+                // By now the first receives wait, and all get their messages at the same moment.
+                if is_paused && begun.elapsed() > EACH / 5 {
+                    client.admin().resume_queue(TAKEN).await?;
+                    is_paused = false;
+                }
                 peak_mib = peak_mib.max(scene.world.cluster.node_mut(leader)?.anonymous_mib()?);
             }
             anyhow::Ok(())
@@ -109,8 +134,11 @@ fn run(scene: &mut Scene) -> anyhow::Result<()> {
         scene.say(format!("with {}: {refused} refusals, and at most {peak_mib} MiB", greed.name));
     }
     drop(calls);
-    // No worker acks the messages of this queue, and the final check expects all queues to be empty.
-    runtime.block_on(client.admin().delete_queue(LARGE))?;
+    // No worker acks the messages of these queues, and the final check expects all others to be empty. A late send would create a
+    // deleted one again.
+    for queue in [LARGE, TAKEN] {
+        runtime.block_on(client.admin().pause_queue(queue, Pause::default()))?;
+    }
     drop((client, runtime));
     scene.nemesis.end(FAULT, &name, "gone");
     scene.nemesis.demand(FAULT, 1)?;
@@ -143,23 +171,27 @@ fn poll(mut client: QueueServiceClient<Channel>) -> Call {
     async move { client.receive(request).await.map(drop) }.boxed()
 }
 
-fn leave_unread(mut client: QueueServiceClient<Channel>) -> Call {
-    let start = Some(ConsumeStart { queue: LARGE.into(), ..ConsumeStart::default() });
-    let request = ConsumeRequest { start, add_credits: 10_000, ..ConsumeRequest::default() };
+fn take_unread(client: QueueServiceClient<Channel>) -> Call {
+    consume_unread(client, ConsumeStart { queue: TAKEN.into(), auto_ack: true, ..ConsumeStart::default() })
+}
+
+fn leave_unread(client: QueueServiceClient<Channel>) -> Call {
+    consume_unread(client, ConsumeStart { queue: LARGE.into(), ..ConsumeStart::default() })
+}
+
+fn consume_unread(mut client: QueueServiceClient<Channel>, start: ConsumeStart) -> Call {
+    let request = ConsumeRequest { start: Some(start), add_credits: 10_000, ..ConsumeRequest::default() };
     async move { hold(client.consume(stream::iter([request]).chain(stream::pending())).await?).await }.boxed()
 }
 
 fn flood(mut client: QueueServiceClient<Channel>) -> Call {
-    let request =
-        ProduceRequest { queue: LARGE.into(), messages: vec![message(64 << 10)], ..ProduceRequest::default() };
-    async move { hold(client.produce(stream::repeat(request).take(1_000).chain(stream::pending())).await?).await }
-        .boxed()
+    let requests = stream::repeat(produce(vec![message(64 << 10)])).take(1_000);
+    async move { hold(client.produce(requests.chain(stream::pending())).await?).await }.boxed()
 }
 
 fn idle_after_large(mut client: QueueServiceClient<Channel>) -> Call {
     static TURNS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(4);
-    let request =
-        ProduceRequest { queue: LARGE.into(), messages: vec![message(LARGE_BYTES); 3], ..ProduceRequest::default() };
+    let request = produce(vec![message(LARGE_BYTES); 3]);
     async move {
         // A few at a time, so that none is refused for the others.
         let turn = TURNS.acquire().await;
@@ -175,6 +207,11 @@ fn send_large(mut client: QueueServiceClient<Channel>) -> Call {
     let request =
         EnqueueRequest { queue: LARGE.into(), messages: vec![message(LARGE_BYTES); 3], ..EnqueueRequest::default() };
     async move { client.enqueue(request).await.map(drop) }.boxed()
+}
+
+fn produce(messages: Vec<NewMessage>) -> ProduceRequest {
+    let request_id = Some(RequestId { seq: 1, ..RequestId::default() });
+    ProduceRequest { request_id, queue: LARGE.into(), messages, ..ProduceRequest::default() }
 }
 
 fn message(bytes: usize) -> NewMessage {

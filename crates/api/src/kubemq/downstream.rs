@@ -294,31 +294,27 @@ async fn poll(work: Work, share: Share, sdk: Sdk, request: QueuesDownstreamReque
                 format!("Error 127: invalid visibility time: expected 1 to 43200 seconds in {VISIBILITY}")
             }),
         };
-    let take = |lease_ms| Take {
-        channel: request.channel.clone(),
-        max: request.max_items,
-        wait,
-        max_bytes: share.max_bytes(0),
-        auto_ack: request.auto_ack,
-        lease_ms,
-        worker: request.client_id.clone(),
-    };
-    let taken = match (lease_ms, share.receive()) {
-        (Err(error), _) => Err(error),
-        (Ok(lease_ms), Some(_receiving)) => {
-            // While the client does not read its answers, more messages would only wait here, with their leases running.
+    let taking = async {
+        let (lease_ms, poll) = (lease_ms?, share.long_poll(wait));
+        // While the client does not read its answers, more messages would only wait here, with their leases running.
+        if poll.has_place() {
             share.room().await;
-            work.take(take(lease_ms)).await
+        } else if !share.has_room() {
+            return Err(TOO_MANY_POLLS.to_owned());
         }
-        // Without a place to wait, it still gets the messages that are ready.
-        (Ok(lease_ms), None) if share.has_room() => {
-            match work.take(Take { wait: Duration::ZERO, ..take(lease_ms) }).await {
-                Ok(taken) if taken.is_empty() => Err(TOO_MANY_POLLS.to_owned()),
-                result => result,
-            }
-        }
-        (Ok(_), None) => Err(TOO_MANY_POLLS.to_owned()),
+        let take = Take {
+            channel: request.channel.clone(),
+            max: request.max_items,
+            wait: poll.wait(),
+            share: share.clone(),
+            auto_ack: request.auto_ack,
+            lease_ms,
+            worker: request.client_id.clone(),
+        };
+        let taken = work.take(take).await?;
+        if poll.is_refused(&taken) { Err(TOO_MANY_POLLS.to_owned()) } else { Ok(taken) }
     };
+    let taken = taking.await;
     Polled { request, taken }
 }
 

@@ -11,7 +11,7 @@ use tonic::Status;
 
 use super::work::{How, Lease, Take, Work, lease_ms, queue};
 use super::{message, seconds};
-use crate::transport::Requests;
+use crate::transport::{Requests, Share};
 
 /// The lease if the client gives none.
 const VISIBILITY: i32 = 60;
@@ -99,7 +99,8 @@ async fn carry_out(
             return Err("Error 128: expected the message of this stream to be settled before the next one".to_owned());
         }
         let wait = seconds(wait_time_seconds).max(Duration::from_secs(1));
-        let take = Take { channel, max: 1, max_bytes: 0, wait, auto_ack: false, lease_ms, worker: client_id };
+        let take =
+            Take { channel, max: 1, share: Share::default(), wait, auto_ack: false, lease_ms, worker: client_id };
         let taken = work.take(take).await?.pop();
         let taken = taken.ok_or("Error 138: no new message in queue, wait time expired")?;
         let ends = work.queue.handle.now() + Duration::from_millis(taken.remaining_ms);

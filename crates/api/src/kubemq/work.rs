@@ -15,11 +15,13 @@ use tokio::time::sleep;
 use tonic::Code;
 
 use super::message::{self, Sending};
+use crate::auto_ack;
 use crate::call;
 use crate::convert::field;
 use crate::queue::QueueApi;
 use crate::refused;
 use crate::status::{self, Refusal};
+use crate::transport::Share;
 
 /// How long a settlement may take, elections included.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,8 +41,8 @@ pub(super) struct Take {
     pub(super) channel: String,
     /// The most messages; 0 or less: as many as an answer may have.
     pub(super) max: i32,
-    /// The most bytes of the answer. 0: the default.
-    pub(super) max_bytes: u64,
+    /// Whose memory the answer takes up.
+    pub(super) share: Share,
     pub(super) wait: Duration,
     /// Whether they are done as they are taken.
     pub(super) auto_ack: bool,
@@ -220,12 +222,12 @@ impl Work {
 
     /// Takes messages as soon as there is one. Without any, it waits as long as it was told.
     pub(super) async fn take(&self, take: Take) -> Result<Vec<Taken>, String> {
-        let Take { channel, max, max_bytes, wait, auto_ack, lease_ms, worker } = take;
+        let Take { channel, max, share, wait, auto_ack, lease_ms, worker } = take;
         let most = u32::try_from(limits::BATCH).unwrap_or(u32::MAX);
         let mut receive = Receive {
             queues: vec![queue(&channel)?],
             max: u32::try_from(max).ok().filter(|max| *max > 0).unwrap_or(most).min(most),
-            max_bytes,
+            max_bytes: share.max_bytes(0),
             lease_ms,
             worker: shortened(worker),
             auto_ack,
@@ -234,7 +236,7 @@ impl Work {
         let deadline = self.queue.handle.now() + wait;
         loop {
             let left = deadline.saturating_duration_since(self.queue.handle.now());
-            let received = self.receive(receive.clone(), left.min(WAIT)).await;
+            let received = self.receive(&share, receive.clone(), left.min(WAIT)).await;
             match received {
                 // These were leased in place of an ack at once.
                 Ok(taken) if auto_ack && !receive.auto_ack && !taken.is_empty() => {
@@ -253,11 +255,11 @@ impl Work {
         }
     }
 
-    async fn receive(&self, receive: Receive, wait: Duration) -> Result<Vec<Taken>, Refusal> {
+    async fn receive(&self, share: &Share, receive: Receive, wait: Duration) -> Result<Vec<Taken>, Refusal> {
         let handle = &self.queue.handle;
         let auto_create = self.queue.waits_for_queues(&receive, TIMEOUT).await?;
         let call = ReceiveCall { receive, id: None, repeat: false, wait, auto_create };
-        let received = handle.receive(call).await.map_err(|error| refused::counted(handle, error))?;
+        let received = auto_ack::receive(handle, share, call).await.map_err(|error| refused::counted(handle, error))?;
         Ok(received.deliveries.into_iter().map(message::taken).collect())
     }
 
@@ -271,7 +273,15 @@ impl Work {
         while count < waiting {
             let max = i32::try_from(waiting - count).unwrap_or(i32::MAX);
             let (channel, worker) = (channel.clone(), worker.clone());
-            let take = Take { channel, max, max_bytes: 0, wait: Duration::ZERO, auto_ack: true, lease_ms: 0, worker };
+            let take = Take {
+                channel,
+                max,
+                share: Share::default(),
+                wait: Duration::ZERO,
+                auto_ack: true,
+                lease_ms: 0,
+                worker,
+            };
             match self.take(take).await?.len() {
                 0 => break,
                 taken => count += taken as u64,

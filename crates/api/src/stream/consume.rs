@@ -20,6 +20,7 @@ use v1::consume_response::Part;
 
 use super::stamps::Stamps;
 use super::{CALL_TIMEOUT, Closing, Ending, Name, Outgoing, name};
+use crate::auto_ack;
 use crate::call;
 use crate::convert::{message, receive, settle};
 use crate::leases::OnTheWay;
@@ -198,15 +199,11 @@ impl Consuming {
                 // If this node does not know, the receive itself will fail with the reason.
                 let auto_create =
                     api.waits_for_queues(&receive, CALL_TIMEOUT).await.unwrap_or(api.settings.auto_create);
-                let call = ReceiveCall { receive, id: None, repeat: false, wait: WAIT, auto_create };
-                let begun = api.handle.now();
-                let result = match share.receive() {
-                    Some(_receiving) => api.handle.receive(call).await,
-                    // Without a place to wait, it still gets the messages that are ready.
-                    None => match api.handle.receive(ReceiveCall { wait: Duration::ZERO, ..call }).await {
-                        Ok(found) if found.deliveries.is_empty() => Err(CallError::Overloaded { queued_bytes: 0 }),
-                        result => result,
-                    },
+                let (poll, begun) = (share.long_poll(WAIT), api.handle.now());
+                let call = ReceiveCall { receive, id: None, repeat: false, wait: poll.wait(), auto_create };
+                let result = match auto_ack::receive(&api.handle, &share, call).await {
+                    Ok(found) if poll.is_refused(&found.deliveries) => Err(CallError::Overloaded { queued_bytes: 0 }),
+                    result => result,
                 };
                 Received { reserved, begun, result }
             }));

@@ -25,6 +25,17 @@ pub enum Pressure {
     Critical,
 }
 
+impl Pressure {
+    /// That of a node that has `used` so many bytes of its `limit`.
+    pub fn of(limit: usize, used: usize) -> Self {
+        match used / (limit / 8).max(1) {
+            0..6 => Self::Low,
+            6 => Self::High,
+            _ => Self::Critical,
+        }
+    }
+}
+
 /// A node's memory, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Buffers {
@@ -41,11 +52,7 @@ pub(super) struct Buffer {
 
 impl Buffers {
     pub(super) fn pressure(self) -> Pressure {
-        match self.used / (self.limit / 8).max(1) {
-            0..6 => Pressure::Low,
-            6 => Pressure::High,
-            _ => Pressure::Critical,
-        }
+        Pressure::of(self.limit, self.used)
     }
 
     /// For requests that have not arrived completely.

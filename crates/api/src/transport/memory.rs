@@ -229,6 +229,12 @@ impl Share {
         self.1.listed.as_ref().map(|listed| &listed.requester)
     }
 
+    /// The bytes of this connection in all buffers.
+    pub fn bytes(&self) -> usize {
+        let own = &self.0.own;
+        [&own.unsent, &own.partial, &own.in_progress].iter().map(|bytes| bytes.load(Ordering::Relaxed)).sum()
+    }
+
     /// Counts a request of which so many `bytes` have come, for a protocol other than gRPC.
     ///
     /// # Errors
@@ -378,6 +384,11 @@ impl Share {
         self.add_call(counters, limits::RECEIVES_MODEST).then(|| Receiving(self.clone()))
     }
 
+    /// Counts a receive that asks for this `wait`. Without a place to wait, it still gets the messages that are ready.
+    pub(crate) fn long_poll(&self, wait: Duration) -> LongPoll {
+        LongPoll { place: self.receive(), asked: wait }
+    }
+
     /// The counters of open streams, each with its limit.
     fn streams(&self) -> [(&AtomicUsize, usize); 3] {
         let (Connection { all, own, .. }, requester) = (&*self.0, &*self.1);
@@ -448,6 +459,29 @@ impl Drop for Receiving {
     fn drop(&mut self) {
         self.0.0.own.receives.fetch_sub(1, Ordering::Relaxed);
         self.0.1.receives.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// A receive, with or without a place to wait.
+#[derive(Debug)]
+pub(crate) struct LongPoll {
+    place: Option<Receiving>,
+    asked: Duration,
+}
+
+impl LongPoll {
+    pub(crate) fn has_place(&self) -> bool {
+        self.place.is_some()
+    }
+
+    /// How long it may wait.
+    pub(crate) fn wait(&self) -> Duration {
+        if self.has_place() { self.asked } else { Duration::ZERO }
+    }
+
+    /// Whether it is refused after it has `found` these messages: it has none, and could not wait for any.
+    pub(crate) fn is_refused<T>(&self, found: &[T]) -> bool {
+        found.is_empty() && self.wait() < self.asked
     }
 }
 

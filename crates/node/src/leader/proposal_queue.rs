@@ -13,6 +13,7 @@ use tokio::sync::{Notify, oneshot};
 
 use self::fair_queue::{CALLER_IN_FLIGHT_BYTES, Class, FairQueue};
 use crate::call::Unavailable;
+use crate::call::room::Room;
 use crate::call::sessions::Slot;
 use crate::leader::in_flight::Reservation;
 
@@ -44,6 +45,10 @@ impl CancelState {
         !matches!(taken, Err(Self::TAKEN))
     }
 
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.0.load(Ordering::SeqCst) == Self::WITHDRAWN
+    }
+
     /// Marks the request as proposed. Returns false if it was cancelled.
     fn take(&self) -> bool {
         let taken = self.0.compare_exchange(Self::WAITING, Self::TAKEN, Ordering::SeqCst, Ordering::SeqCst);
@@ -71,6 +76,9 @@ pub(crate) struct PendingRequest {
     /// What it needs from its queues. It is freed when the outcome is known.
     pub(crate) reservation: Option<Reservation>,
     own: bool,
+    room: Option<Room>,
+    /// The most bytes that it acks and returns at once.
+    taking: usize,
     /// The most that the request may cost. It decides what fits into an entry.
     cost: Cost,
     /// What the request will probably cost. It decides the order, and counts for the limits in flight.
@@ -91,13 +99,15 @@ pub(crate) struct ReplyReceiver {
 pub(crate) struct ReplySender {
     pub(crate) cancel_state: CancelState,
     pub(crate) reply: oneshot::Sender<RequestOutcome>,
+    /// Without room, the request is withdrawn instead of proposed.
+    pub(crate) room: Option<Room>,
 }
 
 /// Makes the two ends that carry a request's outcome to its caller.
 pub(crate) fn reply_channel() -> (ReplySender, ReplyReceiver) {
     let (reply, outcome) = oneshot::channel();
     let cancel_state = CancelState::default();
-    (ReplySender { cancel_state: cancel_state.clone(), reply }, ReplyReceiver { cancel_state, outcome })
+    (ReplySender { cancel_state: cancel_state.clone(), reply, room: None }, ReplyReceiver { cancel_state, outcome })
 }
 
 impl PendingRequest {
@@ -118,8 +128,10 @@ impl PendingRequest {
         reservation: Option<Reservation>,
     ) -> Self {
         let cost = Cost::of(&request);
-        let ReplySender { cancel_state, reply } = reply_channel;
+        let ReplySender { cancel_state, reply, room } = reply_channel;
         Self {
+            taking: taking_of(&request),
+            room,
             request,
             repeat,
             doubted: false,
@@ -144,8 +156,15 @@ impl PendingRequest {
         self
     }
 
+    /// Notes that a receive has waited for the messages of its own group. Those are in memory anyway.
+    pub(crate) fn joined(self) -> Self {
+        Self { taking: 0, ..self }
+    }
+
+    /// Whether it is to be proposed. If its caller has no room for the reply, this withdraws it.
     fn is_wanted(&self) -> bool {
-        self.own || !self.reply.is_closed()
+        let lacks_room = || self.room.as_ref().is_some_and(|Room(has_room)| !has_room());
+        self.own || !(self.reply.is_closed() || (lacks_room() && self.cancel_state.withdraw()))
     }
 
     /// Sends the outcome to the caller. Returns the outcome if the caller has gone.
@@ -153,6 +172,22 @@ impl PendingRequest {
         drop(self.reservation);
         drop(self.slot);
         self.reply.send(resolution)
+    }
+}
+
+/// The most bytes that the receives of one entry may ack and return at once. `apply` holds them all in memory.
+const TAKING_BYTES: usize = 32 << 20;
+
+/// The most bytes that a request acks and returns at once, with bodies of up to the default limit.
+fn taking_of(request: &Request) -> usize {
+    match &request.command {
+        Some(Command::Receive(receive)) if receive.auto_ack => {
+            let asked = usize::try_from(receive.max_bytes).ok().filter(|bytes| *bytes > 0);
+            let messages = (receive.max as usize).saturating_mul(limits::BODY_BYTES);
+            // One message always fits.
+            asked.unwrap_or(limits::ANSWER_BYTES).min(messages).max(limits::BODY_BYTES)
+        }
+        Some(_) | None => 0,
     }
 }
 
@@ -224,7 +259,10 @@ impl FairQueue {
         {
             group.retain(PendingRequest::is_wanted);
             let cost = group.iter().fold(entry.cost, |cost, pending| cost.plus(pending.cost));
-            let fits = fits(cost, share) && entry.taken.len() + group.len() <= share.of(limits::ENTRY_REQUESTS);
+            let taking = entry.taking + group.iter().map(|pending| pending.taking).sum::<usize>();
+            let fits = fits(cost, share)
+                && entry.taken.len() + group.len() <= share.of(limits::ENTRY_REQUESTS)
+                && taking <= TAKING_BYTES;
             if only_small && !fits {
                 self.put_back_last(group);
                 break;
@@ -244,6 +282,7 @@ impl FairQueue {
             }
             for mut pending in group.into_iter().filter(|pending| pending.cancel_state.take()) {
                 self.proposed(&mut pending);
+                entry.taking += pending.taking;
                 entry.taken.push(pending);
             }
             entry.cost = cost;
@@ -260,6 +299,7 @@ impl FairQueue {
 struct EntryBuilder {
     taken: Vec<PendingRequest>,
     cost: Cost,
+    taking: usize,
     full: bool,
 }
 
@@ -386,10 +426,11 @@ fn bytes_of(group: &RequestGroup) -> usize {
 /// Cuts a group after the last request that fits into an entry. Returns the rest.
 fn split(group: &mut RequestGroup) -> RequestGroup {
     let mut cost = Cost::default();
-    let mut keep = 0;
+    let (mut keep, mut taking) = (0, 0);
     for pending in group.iter().take(limits::ENTRY_REQUESTS) {
         cost = cost.plus(pending.cost);
-        if keep > 0 && !fits(cost, EntryShare::All) {
+        taking += pending.taking;
+        if keep > 0 && !(fits(cost, EntryShare::All) && taking <= TAKING_BYTES) {
             break;
         }
         keep += 1;

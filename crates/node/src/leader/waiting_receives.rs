@@ -174,7 +174,7 @@ impl WaitingReceives {
 
     /// Takes waiting receives of a queue: as many as `ready` messages, which are about to be proposed, can serve.
     pub(crate) fn join(&self, queue: &QueueRef, ready: u64) -> Vec<PendingRequest> {
-        self.take(&mut self.inner.lock(), queue, ready, u64::MAX)
+        self.take(&mut self.inner.lock(), queue, ready, u64::MAX).into_iter().map(PendingRequest::joined).collect()
     }
 
     /// Proposes a receive at once, whether or not there are messages. An earlier attempt of it may have been proposed.

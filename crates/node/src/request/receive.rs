@@ -13,6 +13,7 @@ use ticketrail_core::{Command, Fault, Rejection, Reply, Request, RequestId, Time
 use tokio::time::timeout_at;
 
 use crate::call::caller::Source;
+use crate::call::room::Room;
 use crate::call::sessions::{Slot, is_spoiled};
 use crate::call::{CallError, Deliveries, ReceiveCall, Unavailable};
 use crate::leader::batching::handles_of;
@@ -51,6 +52,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub(crate) struct LongPoll {
     call: ReceiveCall,
     source: Source,
+    room: Option<Room>,
     /// Whether an earlier attempt may have been proposed.
     repeat: bool,
     /// Its slot in a session of this node, unless the caller has given a request id.
@@ -65,7 +67,7 @@ impl LongPoll {
     /// Starts a receive. If `call` has a request id, the id must already have the fingerprint that it keeps at every
     /// node.
     pub(crate) fn new(call: ReceiveCall, begun: Instant) -> Self {
-        Self { repeat: call.repeat, call, source: Source::default(), slot: None, arrival: None, begun }
+        Self { repeat: call.repeat, call, source: Source::default(), room: None, slot: None, arrival: None, begun }
     }
 
     /// Repeats a receive whose request id is from a session of this node.
@@ -80,6 +82,7 @@ impl Shared {
     pub(crate) async fn receive(
         self: &Arc<Self>,
         source: Source,
+        room: Option<Room>,
         mut call: ReceiveCall,
     ) -> Result<Deliveries, CallError> {
         let _in_progress = Arc::clone(&self.receiving);
@@ -98,7 +101,7 @@ impl Shared {
         let begun = self.config.clock.now();
         let deadline = begun + call.wait;
         let mut last = deadline.max(begun + PATIENCE);
-        let mut receiving = LongPoll { source, ..LongPoll::new(call, begun) };
+        let mut receiving = LongPoll { source, room, ..LongPoll::new(call, begun) };
         let mut route = Route::new(self);
         loop {
             if self.is_cut_off() {
@@ -215,7 +218,9 @@ impl Shared {
                     (ReceiveId::Node(slot), None)
                 }
             };
-            let (asked, waiting) = reply_channel();
+            let (mut asked, waiting) = reply_channel();
+            // Only the log knows the outcome of an earlier attempt, so a repeat goes there in any case.
+            asked.room = receiving.room.clone().filter(|_| !receiving.repeat);
             let mut receive = receiving.call.receive.clone();
             if self.disk.is_very_low() {
                 strip_name(&mut receive.worker);
@@ -349,6 +354,11 @@ impl Shared {
                 origin: self.origin_of(term),
                 waited: Duration::ZERO,
             })),
+            // The proposer has dropped it for lack of room. Others may have its messages.
+            Err(_) if receiver.waiting.cancel_state.is_withdrawn() => {
+                self.waiting_receives.look_again(receiving.call.receive.queues.iter().cloned().collect());
+                Round::Ended(Attempt::Failed(CallError::Overloaded { queued_bytes: self.queue.bytes() }))
+            }
             // The task that sends the outcome has stopped.
             Err(_) => Round::Ended(Attempt::Failed(self.unknown())),
         }

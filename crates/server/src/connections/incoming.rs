@@ -98,6 +98,8 @@ pub(crate) struct Connection {
     preface: Option<(usize, Pin<Box<Sleep>>)>,
     /// Since when there has always been something to read.
     reading_since: Option<Instant>,
+    /// The bytes of the last read that had any.
+    last_read: usize,
     /// Dropping this reports that the connection is closed.
     _open: oneshot::Sender<()>,
     pub(super) gone: Option<oneshot::Receiver<()>>,
@@ -111,7 +113,7 @@ impl Connection {
             Port::Http => None,
         };
         let (open, gone) = oneshot::channel();
-        Self { stream, reading_since: None, line, from, preface, _open: open, gone: Some(gone) }
+        Self { stream, reading_since: None, last_read: 0, line, from, preface, _open: open, gone: Some(gone) }
     }
 
     /// The client's address, without the port.
@@ -191,7 +193,7 @@ impl Connected for Connection {
 
     fn connect_info(&self) -> Whence {
         let tcp = TcpConnectInfo { local_addr: self.stream.local_addr().ok(), remote_addr: Some(self.from) };
-        let share = self.line.port.memory.share(Some(self.from.ip()));
+        let share = self.line.share.get_or_init(|| self.line.port.memory.share(Some(self.from.ip()))).clone();
         Whence { line: self.line.clone(), tcp, share, certificate: None }
     }
 }
@@ -202,6 +204,7 @@ impl AsyncRead for Connection {
         // The task registers first, so that it cannot miss a cut that comes just then.
         this.line.reader.register(context.waker());
         this.check()?;
+        ready!(this.line.port.intake.poll_ready(context, this.last_read));
         // HTTP/2 reads for as long as there is something.
         let now = this.line.port.clock.now();
         let since = this.reading_since.take().unwrap_or(now);
@@ -216,6 +219,8 @@ impl AsyncRead for Connection {
         if bytes > 0 {
             this.line.heard();
             this.line.carry(bytes);
+            this.line.port.intake.spend(bytes);
+            this.last_read = bytes;
         }
         if let Some((missing, timeout)) = &mut this.preface {
             *missing = missing.saturating_sub(bytes);

@@ -1,11 +1,12 @@
 //! The state of one connection. It counts the calls, and can close the connection.
 
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
+use ticketrail_api::Share;
 use tokio::time::Instant;
 
 use super::overflow::Budget;
@@ -29,6 +30,8 @@ pub(super) struct Line {
     cut: AtomicBool,
     /// The bytes that it has ever read and written.
     carried: AtomicUsize,
+    /// Its part of the buffers, once it is served.
+    pub(super) share: OnceLock<Share>,
     /// Wakes the task that reads from the socket.
     pub(super) reader: AtomicWaker,
 }
@@ -37,6 +40,8 @@ pub(super) struct Line {
 struct Use {
     /// The number of calls in progress.
     calls: usize,
+    /// The sum, over those calls, of what the connection had carried when the call began.
+    carried_before: usize,
     /// How many calls have begun, plus how many have ended, since [`Line::take_calls`].
     events: u32,
     idle: Idle,
@@ -60,7 +65,7 @@ impl Line {
         network_budget: Arc<Budget>,
         now: Instant,
     ) -> Arc<Self> {
-        let use_ = Mutex::new(Use { calls: 0, events: 0, idle: Idle { called: false, since: now } });
+        let use_ = Mutex::new(Use { calls: 0, carried_before: 0, events: 0, idle: Idle { called: false, since: now } });
         Arc::new(Self {
             id,
             port,
@@ -69,6 +74,7 @@ impl Line {
             use_,
             cut: AtomicBool::new(false),
             carried: AtomicUsize::new(0),
+            share: OnceLock::new(),
             reader: AtomicWaker::new(),
         })
     }
@@ -98,10 +104,14 @@ impl Line {
         self.carried.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// About how much memory it may hold, in bytes. Each open call can keep a buffer for the largest message that it has carried.
+    /// About how much memory it may hold, in bytes. Beside what the buffers count, each open call can keep one for its largest message.
+    /// That is no larger than what the connection has carried since the call began.
     pub(super) fn weight(&self) -> usize {
-        let calls = self.use_.lock().calls;
-        (calls + 1) * CALL_BYTES + self.carried.load(Ordering::Relaxed).min(calls.saturating_mul(BUFFER_BYTES))
+        let use_ = self.use_.lock();
+        let carried = self.carried.load(Ordering::Relaxed);
+        let during_calls = use_.calls.wrapping_mul(carried).wrapping_sub(use_.carried_before);
+        let kept = during_calls.min(carried).min(use_.calls.saturating_mul(BUFFER_BYTES));
+        (use_.calls + 1) * CALL_BYTES + kept + self.share.get().map_or(0, Share::bytes)
     }
 
     /// Closes the connection at once. Its reads and writes fail.
@@ -136,14 +146,16 @@ impl Line {
 
 /// A call in progress. Its connection is not idle.
 #[derive(Debug)]
-pub(crate) struct Calling(Arc<Line>);
+pub(crate) struct Calling(Arc<Line>, usize);
 
 impl Calling {
     pub(super) fn begin(line: &Arc<Line>) -> Self {
         let mut use_ = line.use_.lock();
         use_.calls += 1;
         use_.events = use_.events.saturating_add(1);
-        Self(line.clone())
+        let carried = line.carried.load(Ordering::Relaxed);
+        use_.carried_before = use_.carried_before.wrapping_add(carried);
+        Self(line.clone(), carried)
     }
 }
 
@@ -151,6 +163,7 @@ impl Drop for Calling {
     fn drop(&mut self) {
         let mut use_ = self.0.use_.lock();
         use_.calls -= 1;
+        use_.carried_before = use_.carried_before.wrapping_sub(self.1);
         use_.events = use_.events.saturating_add(1);
         use_.idle = Idle { called: true, since: self.0.port.clock.now() };
     }

@@ -5,15 +5,22 @@
 
 use std::cmp::Reverse;
 use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::line::Line;
 use super::{Connections, Why};
 
 /// Connections are closed from so many 128ths of the limit on. The rest is for the program's code and for the kernel.
 const FROM_PARTS: usize = 116;
-/// The first round closes connections with one of so many parts of the weight of all. Each further round takes twice the share, because
-/// other threads cannot use freed memory at once: only an end of the growth is sure to help.
+/// The first round closes connections with one of so many parts of the weight of all. While memory grows, each further round takes twice the
+/// share, because weights are only estimates.
 const ROUND_PARTS: usize = 8;
+/// By then, closed connections have given their memory back.
+const SETTLE: Duration = Duration::from_secs(1);
+/// If all connections weigh less than one of so many parts of the limit, they are not why memory stays short.
+const BLAME_PARTS: usize = 8;
 
 /// Decides when to close connections.
 #[derive(Debug, Default)]
@@ -23,30 +30,41 @@ pub(crate) struct Shedding {
 
 #[derive(Debug, Clone, Copy)]
 struct Round {
-    /// The memory in use. Freed memory takes seconds to leave the process, so only growth leads to another round.
+    at: Instant,
+    /// The memory in use.
     used: usize,
     /// It has closed one of so many parts.
     parts: usize,
 }
 
 impl Shedding {
+    /// The bytes in use from which connections are closed.
+    pub(crate) fn threshold(limit: usize) -> usize {
+        limit / 128 * FROM_PARTS
+    }
+
     /// Closes some connections of these `ports` if that is due. Returns how many.
-    pub(crate) fn look(&mut self, ports: [&Connections; 2], limit: usize, used: usize) -> usize {
-        let part = limit / 128;
-        if used < FROM_PARTS * part {
+    pub(crate) fn look(&mut self, ports: [&Connections; 2], limit: usize, used: usize, now: Instant) -> usize {
+        if used < Self::threshold(limit) {
             self.last = None;
             return 0;
         }
-        if self.last.is_some_and(|last| used < last.used + part) {
-            return 0;
-        }
-        let parts = self.last.map_or(ROUND_PARTS, |last| last.parts.div_ceil(2));
-        self.last = Some(Round { used, parts });
+        let (parts, least_weight) = match self.last {
+            None => (ROUND_PARTS, 0),
+            Some(last) if used >= last.used + limit / 128 => (last.parts.div_ceil(2), 0),
+            Some(last) if now >= last.at + SETTLE => (ROUND_PARTS, limit / BLAME_PARTS),
+            Some(_) => return 0,
+        };
+        self.last = Some(Round { at: now, used, parts });
         let open = ports.map(|port| port.lines.lock().open.values().cloned().collect::<Vec<_>>());
         let mut lines: Vec<(usize, Arc<Line>)> =
             open.into_iter().flatten().filter(|line| !line.is_cut()).map(|line| (line.weight(), line)).collect();
+        let all: usize = lines.iter().map(|(weight, _)| weight).sum();
+        if all < least_weight {
+            return 0;
+        }
         lines.sort_by_key(|(weight, _)| Reverse(*weight));
-        let (due, mut freed, mut closed) = (lines.iter().map(|(weight, _)| weight).sum::<usize>() / parts, 0, 0);
+        let (due, mut freed, mut closed) = (all / parts, 0, 0);
         for (weight, line) in lines {
             if freed >= due {
                 break;
@@ -61,8 +79,7 @@ impl Shedding {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
+    use bytes::Bytes;
     use ticketrail_api::Memory;
 
     use super::super::Calling;
@@ -70,7 +87,7 @@ mod tests {
     use crate::listen::Port;
 
     #[tokio::test]
-    async fn the_heaviest_go_first_and_only_while_memory_grows() {
+    async fn the_heaviest_go_first_while_memory_grows() {
         let [grpc, http] =
             [Port::Clients, Port::Http].map(|port| Connections::new(port, 10, Duration::MAX, Memory::default()));
         let mut calls = Vec::new();
@@ -83,9 +100,9 @@ mod tests {
                 line
             },
         );
-        let mut shedding = Shedding::default();
+        let (mut shedding, now) = (Shedding::default(), Instant::now());
         let mut cut_at = |used| {
-            shedding.look([&grpc, &http], 1_280, used);
+            shedding.look([&grpc, &http], 1_280, used, now);
             lines.each_ref().map(|line| line.is_cut())
         };
         assert_eq!(cut_at(1_159), [false; 4]);
@@ -95,5 +112,25 @@ mod tests {
         assert_eq!(cut_at(1_180), [true, true, true, false]);
         assert_eq!(cut_at(1_190), [true; 4]);
         assert_eq!([grpc.closed(Why::Memory), http.closed(Why::Memory)], [3, 1]);
+    }
+
+    #[tokio::test]
+    async fn rounds_go_on_while_connections_hold_much_and_spare_one_that_only_was_busy() {
+        let [grpc, http] =
+            [Port::Clients, Port::Http].map(|port| Connections::new(port, 10, Duration::MAX, Memory::default()));
+        let lines = [(); 3].map(|()| grpc.admit([10, 0, 0, 1].into()).expect("room"));
+        lines[0].carry(1 << 30);
+        let _polls = [(); 20].map(|()| Calling::begin(&lines[0]));
+        let unread = |line: &Line, mib: usize| {
+            line.share.get_or_init(|| grpc.memory.share(None)).unsent(Bytes::from(vec![0; mib << 20]))
+        };
+        let _unread = [unread(&lines[1], 20), unread(&lines[2], 30)];
+        let (mut shedding, begun) = (Shedding::default(), Instant::now());
+        let mut cut_after = |ms| {
+            shedding.look([&grpc, &http], 128 << 20, 120 << 20, begun + Duration::from_millis(ms));
+            lines.each_ref().map(|line| line.is_cut())
+        };
+        assert_eq!([0, 999].map(&mut cut_after), [[false, false, true]; 2]);
+        assert_eq!([1_000, 2_000, 9_000].map(cut_after), [[false, true, true]; 3]);
     }
 }

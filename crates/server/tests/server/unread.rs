@@ -142,6 +142,42 @@ async fn answers_that_nobody_reads_are_bounded() {
     server.stop();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_client_that_reads_nothing_takes_little_for_good() {
+    let server = Server::start().await;
+    let (mut reader, mut greedy) = (server.queues().await, server.queues().await);
+    let body = "x".repeat(1 << 20);
+    for _ in 0..200 {
+        send(&mut reader, "orders", &[&body]).await;
+    }
+    let pause = v1::PauseQueueRequest { queue: "orders".into(), ..Default::default() };
+    server.admin().await.pause_queue(pause).await.expect("a pause");
+    let mut streams = Vec::new();
+    for _ in 0..80 {
+        let (requests, outgoing) = tokio::sync::mpsc::channel(1);
+        let stream = greedy.consume(tokio_stream::wrappers::ReceiverStream::new(outgoing)).await.expect("a stream");
+        streams.push((requests, stream));
+    }
+    let start = Some(v1::ConsumeStart { queue: "orders".into(), auto_ack: true, ..Default::default() });
+    for (requests, _) in &streams {
+        requests.send(v1::ConsumeRequest { start: start.clone(), ..consume("orders") }).await.expect("taken");
+    }
+    parked(&server, 160).await;
+    let resume = v1::ResumeQueueRequest { queue: "orders".into(), ..Default::default() };
+    server.admin().await.resume_queue(resume).await.expect("a resume");
+    let http = server.http();
+    let is_full = async || page(&http).await.value("ticketrail_grpc_unsent_bytes", &[]) >= Some(f64::from(60 << 20));
+    assert!(poll_until(is_full).await, "expected unread replies");
+    // A connection may leave 64 MiB unread, and two entries of 32 MiB may be on their way to it then. Its window holds a few more.
+    for left in 0..30 {
+        let request = v1::ReceiveRequest { auto_ack: true, ..receive("orders", 1, Duration::from_secs(15)) };
+        let taken = reader.receive(request).await.expect("a receive").into_inner().deliveries;
+        assert_eq!(taken.len(), 1, "expected 30 of 200 messages to be left, but there were {left}");
+    }
+    drop(streams);
+    server.stop().await;
+}
+
 /// Whether a condition comes to hold in time.
 async fn poll_until(mut holds: impl AsyncFnMut() -> bool) -> bool {
     let looking = async {

@@ -329,3 +329,32 @@ fn a_receive_does_not_wait_behind_large_enqueues() {
     }
     assert_eq!(queue.drain().len(), 3, "only the first enqueue has taken one along");
 }
+
+fn taking(max: u32, room: Option<Room>) -> (PendingRequest, ReplyReceiver) {
+    let (reply_channel, waiting) = reply_channel();
+    let request = Request::anonymous(Command::Receive(Receive { max, auto_ack: true, ..Receive::default() }));
+    (PendingRequest::new(request, false, ReplySender { room, ..reply_channel }, None, None), waiting)
+}
+
+#[test]
+fn an_entry_is_closed_by_what_its_receives_may_ack_at_once() {
+    for (max, expected) in [(1, [32, 8]), (10, [9, 9])] {
+        let [alone, together] = [(); 2].map(|()| ProposalQueue::new(usize::MAX));
+        let (mut all, _waiting): (Vec<_>, Vec<_>) = (0..80).map(|_| taking(max, None)).unzip();
+        together.push_own(all.split_off(40));
+        all.into_iter().for_each(|pending| alone.push_own(vec![pending]));
+        assert_eq!([alone.take().len(), alone.take().len()], expected);
+        assert_eq!([together.take().len(), together.take().len()], expected);
+    }
+}
+
+#[test]
+fn a_receive_without_room_is_withdrawn_unless_it_may_be_in_the_log() {
+    let queue = ProposalQueue::new(usize::MAX);
+    let with = |has_room: bool| taking(1, Some(Room(Arc::new(move || has_room))));
+    let (all, waiting): (Vec<_>, Vec<_>) = [false, true, false].into_iter().map(with).unzip();
+    assert!(all[2].cancel_state.take());
+    queue.push_own(all);
+    assert_eq!(queue.take().len(), 2);
+    assert_eq!(waiting.iter().map(|one| one.cancel_state.is_withdrawn()).collect::<Vec<_>>(), [true, false, false]);
+}
