@@ -7,6 +7,8 @@ use ticketrail_node::Handle;
 use ticketrail_node::call::{CallError, Deliveries, ReceiveCall};
 use tokio::task::JoinSet;
 
+use crate::refused;
+use crate::status::Refusal;
 use crate::transport::Share;
 
 /// Receives for the client of `share`.
@@ -25,4 +27,10 @@ pub(crate) async fn receive(handle: &Handle, share: &Share, call: ReceiveCall) -
     let Some(Ok(taken)) = task.join_next().await else { return Err(CallError::Unknown) };
     // From here on, the caller counts the reply.
     taken.map(|(found, _held)| found)
+}
+
+/// What the client is told about such a receive that has failed.
+pub(crate) fn refusal(handle: &Handle, share: &Share, error: CallError) -> Refusal {
+    let lacks_room = matches!(error, CallError::Overloaded { .. }) && !share.has_room();
+    if lacks_room { Refusal::unread_answers() } else { refused::counted(handle, error) }
 }

@@ -21,7 +21,6 @@ use crate::convert::field::{self, duration_of_ms};
 use crate::convert::{cancel, message, receive, settle, singleton};
 use crate::leader::{self, Leader};
 use crate::leases::OnTheWay;
-use crate::refused;
 use crate::status::{FieldError, Refusal};
 use crate::stream::{Closing, Outgoing, consume, produce};
 use crate::transport::{Held, Outbox, Share};
@@ -264,7 +263,7 @@ impl QueueService for QueueApi {
             Some(deadline) => tokio::time::timeout(deadline, receiving).await.unwrap_or(Err(CallError::Unknown)),
             None => receiving.await,
         }
-        .map_err(|error| refused::counted(&self.handle, error))?;
+        .map_err(|error| auto_ack::refusal(&self.handle, &share, error))?;
         if poll.is_refused(&deliveries) {
             return Err(Refusal::too_many_receives().into());
         }

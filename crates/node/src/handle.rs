@@ -112,9 +112,10 @@ impl Handle {
         Self { observer, ..self }
     }
 
-    /// The same handle. If `has_room` says no when this node is about to propose a receive, that ends with [`CallError::Overloaded`].
+    /// The same handle. This node proposes a receive that acks at once only while `has_room` says yes. If its wait ends first, it fails
+    /// with [`CallError::Overloaded`].
     pub fn taking_while(self, has_room: Arc<dyn Fn() -> bool + Send + Sync>) -> Self {
-        Self { room: Some(Room(has_room)), ..self }
+        Self { room: Some(Room::Client(has_room)), ..self }
     }
 
     fn observe(&self, command: &Command) -> Option<WhenDone> {

@@ -19,7 +19,6 @@ use crate::auto_ack;
 use crate::call;
 use crate::convert::field;
 use crate::queue::QueueApi;
-use crate::refused;
 use crate::status::{self, Refusal};
 use crate::transport::Share;
 
@@ -259,7 +258,8 @@ impl Work {
         let handle = &self.queue.handle;
         let auto_create = self.queue.waits_for_queues(&receive, TIMEOUT).await?;
         let call = ReceiveCall { receive, id: None, repeat: false, wait, auto_create };
-        let received = auto_ack::receive(handle, share, call).await.map_err(|error| refused::counted(handle, error))?;
+        let received =
+            auto_ack::receive(handle, share, call).await.map_err(|error| auto_ack::refusal(handle, share, error))?;
         Ok(received.deliveries.into_iter().map(message::taken).collect())
     }
 

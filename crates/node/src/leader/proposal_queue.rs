@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 use parking_lot::Mutex;
+use prost::Message as _;
 use ticketrail_core::admission::{Cost, only_produces};
 use ticketrail_core::command::Command;
 use ticketrail_core::{Rejection, Reply, Request, limits};
@@ -70,11 +71,12 @@ pub(crate) struct PendingRequest {
     /// Whether the proposer itself has queued it again after an unknown outcome. The caller does not know of that attempt.
     pub(crate) doubted: bool,
     pub(crate) cancel_state: CancelState,
-    pub(crate) reply: oneshot::Sender<RequestOutcome>,
     /// Its slot in a session of this node, unless the caller has given a request id. It is freed when the outcome is known.
     pub(crate) slot: Option<Slot>,
     /// What it needs from its queues. It is freed when the outcome is known.
     pub(crate) reservation: Option<Reservation>,
+    /// It is dropped after the reservation, so the caller of a withdrawn request finds that freed.
+    pub(crate) reply: oneshot::Sender<RequestOutcome>,
     own: bool,
     room: Option<Room>,
     /// The most bytes that it acks and returns at once.
@@ -163,7 +165,7 @@ impl PendingRequest {
 
     /// Whether it is to be proposed. If its caller has no room for the reply, this withdraws it.
     fn is_wanted(&self) -> bool {
-        let lacks_room = || self.room.as_ref().is_some_and(|Room(has_room)| !has_room());
+        let lacks_room = || self.room.as_ref().is_some_and(Room::is_full);
         self.own || !(self.reply.is_closed() || (lacks_room() && self.cancel_state.withdraw()))
     }
 
@@ -171,6 +173,9 @@ impl PendingRequest {
     pub(crate) fn resolve(self, resolution: RequestOutcome) -> Result<(), RequestOutcome> {
         drop(self.reservation);
         drop(self.slot);
+        if let (Some(room), RequestOutcome::Replied { reply, .. }) = (self.room, &resolution) {
+            room.fill(reply.encoded_len());
+        }
         self.reply.send(resolution)
     }
 }

@@ -10,7 +10,7 @@ use ticketrail_core::command::{Content, Receive};
 use ticketrail_core::query::{Delivery, dead_letter_info};
 use ticketrail_core::reply::{Answered, Handle, Received, Taken};
 use ticketrail_core::{Command, Fault, Rejection, Reply, Request, RequestId, Timestamp, limits};
-use tokio::time::timeout_at;
+use tokio::time::{sleep, timeout_at};
 
 use crate::call::caller::Source;
 use crate::call::room::Room;
@@ -39,6 +39,8 @@ enum Round {
     Taken(Reply, Vec<Taken>, u64),
     /// Another receive got the messages, or this node's session had ended: wait again, in the same position.
     Again,
+    /// It was withdrawn, because its caller has no room for the reply.
+    NoRoom,
     /// The wait is over, and nothing was proposed.
     TimedOut,
     /// The receive cannot go on at this node.
@@ -47,6 +49,9 @@ enum Round {
 
 /// The least time that a receive gets to find the leader and a session, however short its wait.
 const PATIENCE: Duration = Duration::from_secs(1);
+
+/// How often a receive checks whether its caller has made room.
+const ROOM_EVERY: Duration = Duration::from_millis(20);
 
 /// A receive, over all its attempts.
 pub(crate) struct LongPoll {
@@ -68,6 +73,11 @@ impl LongPoll {
     /// node.
     pub(crate) fn new(call: ReceiveCall, begun: Instant) -> Self {
         Self { repeat: call.repeat, call, source: Source::default(), room: None, slot: None, arrival: None, begun }
+    }
+
+    /// The same receive. If it acks at once, it is proposed only while there is `room`.
+    pub(crate) fn within(self, room: Option<Room>) -> Self {
+        Self { room: room.filter(|_| self.call.receive.auto_ack), ..self }
     }
 
     /// Repeats a receive whose request id is from a session of this node.
@@ -101,7 +111,7 @@ impl Shared {
         let begun = self.config.clock.now();
         let deadline = begun + call.wait;
         let mut last = deadline.max(begun + PATIENCE);
-        let mut receiving = LongPoll { source, room, ..LongPoll::new(call, begun) };
+        let mut receiving = LongPoll { source, ..LongPoll::new(call, begun) }.within(room);
         let mut route = Route::new(self);
         loop {
             if self.is_cut_off() {
@@ -219,8 +229,7 @@ impl Shared {
                 }
             };
             let (mut asked, waiting) = reply_channel();
-            // Only the log knows the outcome of an earlier attempt, so a repeat goes there in any case.
-            asked.room = receiving.room.clone().filter(|_| !receiving.repeat);
+            asked.room = receiving.room.clone();
             let mut receive = receiving.call.receive.clone();
             if self.disk.is_very_low() {
                 strip_name(&mut receive.worker);
@@ -289,6 +298,14 @@ impl Shared {
                         return self.nothing(false);
                     }
                 }
+                Round::NoRoom => {
+                    // Others may have its messages.
+                    self.waiting_receives.look_again(queues.into_iter().collect());
+                    receiving.slot.take_if(|_| !receiving.repeat);
+                    if timeout_at(deadline, until_room(receiving.room.as_ref())).await.is_err() {
+                        return Attempt::Failed(CallError::Overloaded { queued_bytes: self.queue.bytes() });
+                    }
+                }
                 // Another attempt with this id got messages while this one waited: they are for both.
                 Round::TimedOut if !receiving.repeat && self.has_outcome(id.as_ref()) => {
                     // It may have left its place to another receive.
@@ -354,11 +371,7 @@ impl Shared {
                 origin: self.origin_of(term),
                 waited: Duration::ZERO,
             })),
-            // The proposer has dropped it for lack of room. Others may have its messages.
-            Err(_) if receiver.waiting.cancel_state.is_withdrawn() => {
-                self.waiting_receives.look_again(receiving.call.receive.queues.iter().cloned().collect());
-                Round::Ended(Attempt::Failed(CallError::Overloaded { queued_bytes: self.queue.bytes() }))
-            }
+            Err(_) if receiver.waiting.cancel_state.is_withdrawn() => Round::NoRoom,
             // The task that sends the outcome has stopped.
             Err(_) => Round::Ended(Attempt::Failed(self.unknown())),
         }
@@ -409,6 +422,15 @@ impl Shared {
                 Attempt::Done(Deliveries { deliveries, reply: Some(reply), origin: self.origin_of(term), waited })
             }
             Err(fault) => Attempt::Failed(self.fault(&fault)),
+        }
+    }
+}
+
+async fn until_room(room: Option<&Room>) {
+    loop {
+        sleep(ROOM_EVERY).await;
+        if !room.is_some_and(Room::is_full) {
+            return;
         }
     }
 }

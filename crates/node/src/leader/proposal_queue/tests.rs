@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use ticketrail_core::RequestId;
 use ticketrail_core::command::{Commit, Content, Enqueue, OpenSession, Receive, Settle};
+use ticketrail_core::reply::{Answered, Received, Taken};
 
 use super::*;
 
@@ -351,10 +352,29 @@ fn an_entry_is_closed_by_what_its_receives_may_ack_at_once() {
 #[test]
 fn a_receive_without_room_is_withdrawn_unless_it_may_be_in_the_log() {
     let queue = ProposalQueue::new(usize::MAX);
-    let with = |has_room: bool| taking(1, Some(Room(Arc::new(move || has_room))));
+    let with = |has_room: bool| taking(1, Some(Room::Client(Arc::new(move || has_room))));
     let (all, waiting): (Vec<_>, Vec<_>) = [false, true, false].into_iter().map(with).unzip();
     assert!(all[2].cancel_state.take());
     queue.push_own(all);
     assert_eq!(queue.take().len(), 2);
     assert_eq!(waiting.iter().map(|one| one.cancel_state.is_withdrawn()).collect::<Vec<_>>(), [true, false, false]);
+}
+
+#[test]
+fn replies_that_a_follower_has_not_fetched_hold_up_its_other_receives() {
+    let (queue, unsent) = (ProposalQueue::new(usize::MAX), Arc::default());
+    let proposed = |room: &Room| {
+        let (pending, waiting) = taking(1, Some(room.clone()));
+        queue.push_own(vec![pending]);
+        queue.take().pop().map(|pending| (pending, waiting))
+    };
+    let [first, second] = [(); 2].map(|()| Room::of_follower(&unsent));
+    let content = Bytes::from(vec![7; 32 << 20]);
+    let received = Received { taken: vec![Taken { content, ..Taken::default() }], ..Received::default() };
+    let reply = Reply { answered: Some(Answered::Received(received)), ..Reply::default() };
+    let (pending, _waiting) = proposed(&first).expect("room");
+    assert!(pending.resolve(RequestOutcome::Replied { reply, term: 1 }).is_ok());
+    assert!(proposed(&second).is_none());
+    drop(first);
+    assert!(proposed(&second).is_some());
 }

@@ -5,6 +5,7 @@
 //! or was never given.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -25,6 +26,7 @@ use tokio::time::sleep_until;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{sign_of_life, wire};
+use crate::call::room::Room;
 use crate::call::{CallError, Deliveries, Done, ReceiveCall};
 use crate::membership::ForwardReplies;
 use crate::peer::connections::MESSAGE_BYTES;
@@ -174,6 +176,8 @@ struct Answering {
     requests: Streaming<ForwardRequest>,
     follower: Option<u64>,
     calls: Arc<Calls>,
+    /// The bytes of acked messages that the stream has not passed on yet.
+    unsent: Arc<AtomicUsize>,
     next_sign: Instant,
 }
 
@@ -186,7 +190,7 @@ impl Drop for Answering {
 impl Answering {
     fn new(shared: Arc<Shared>, requests: Streaming<ForwardRequest>) -> Self {
         let next_sign = shared.config.clock.now();
-        Self { shared, requests, follower: None, calls: Arc::default(), next_sign }
+        Self { shared, requests, follower: None, calls: Arc::default(), unsent: Arc::default(), next_sign }
     }
 
     /// The next answer. `None`: the stream has ended.
@@ -248,7 +252,7 @@ impl Answering {
             Some(What::Workers(asked)) => {
                 self.calls.start(call, async move { wire::of_workers(shared.workers_for(asked)) });
             }
-            Some(What::Poll(poll)) => self.calls.start(call, poll_for(shared, poll)),
+            Some(What::Poll(poll)) => self.calls.start(call, poll_for(shared, poll, Room::of_follower(&self.unsent))),
             Some(What::ReadIndex(_)) => self.calls.start(call, async move {
                 let deadline = shared.config.clock.now() + READ;
                 let attempt = match not_here(&shared) {
@@ -302,8 +306,8 @@ async fn propose_for(shared: &Arc<Shared>, propose: pb::Propose) -> Attempt<Done
 
 const NO_COMMAND: &str = "expected a command, but there is none";
 
-async fn poll_for(shared: Arc<Shared>, poll: pb::Poll) -> Outcome {
-    let attempt = receive_for(&shared, poll).await;
+async fn poll_for(shared: Arc<Shared>, poll: pb::Poll, room: Room) -> Outcome {
+    let attempt = receive_for(&shared, poll, room).await;
     let tokens = match &attempt {
         Attempt::Done(deliveries) => deliveries.deliveries.iter().map(|delivery| delivery.token.clone()).collect(),
         Attempt::Rejected(_) | Attempt::Elsewhere(_) | Attempt::InDoubt | Attempt::Failed(_) => Vec::new(),
@@ -322,7 +326,7 @@ async fn poll_for(shared: Arc<Shared>, poll: pb::Poll) -> Outcome {
     outcome
 }
 
-async fn receive_for(shared: &Arc<Shared>, poll: pb::Poll) -> Attempt<Deliveries> {
+async fn receive_for(shared: &Arc<Shared>, poll: pb::Poll, room: Room) -> Attempt<Deliveries> {
     if let Some(refused) = not_here(shared) {
         return refused;
     }
@@ -341,7 +345,7 @@ async fn receive_for(shared: &Arc<Shared>, poll: pb::Poll) -> Attempt<Deliveries
     let wait = Duration::from_millis(wait_ms.min(limits::WAIT_MAX_MS));
     let begun = shared.config.clock.now();
     let call = ReceiveCall { receive, id: Some(id), repeat, wait, auto_create };
-    shared.receive_here(&mut LongPoll::new(call, begun), begun + wait).await
+    shared.receive_here(&mut LongPoll::new(call, begun).within(Some(room)), begun + wait).await
 }
 
 fn invalid(field: &str, reason: String) -> Rejection {
