@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures::{Stream, StreamExt as _};
+use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{Fatal, RaftError};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest};
 use openraft::{AsyncRuntime, Raft};
@@ -19,7 +20,7 @@ use super::plausibility::LocalState;
 use super::receive::Receiver;
 use super::runtime::Runtime;
 use super::state_machine::StateMachine;
-use super::types::{LogId, Types};
+use super::types::{LogId, Types, Vote};
 use super::wire;
 use crate::peer::connections::Peers;
 use crate::peer::handshake::WarningLimiter;
@@ -92,6 +93,18 @@ impl<R: Runtime> Service<R> {
     /// Runs a call into Raft with random numbers of its own.
     fn enter<F: Future + Send>(&self, asked: F) -> impl Future<Output = F::Output> + Send {
         R::enter(|| self.random.seed(), asked)
+    }
+
+    /// Commits the entries up to the `last` one of a snapshot, if the log has those and more. openraft then skips the snapshot. It would
+    /// otherwise move its record of the log's writes back to that entry, against one of its own assertions.
+    async fn commit_from_log(&self, vote: Vote, last: Option<LogId>) -> Result<(), Status> {
+        let own = self.raft.metrics().borrow_watched().last_log_index;
+        if own > last.map(|last| last.index) {
+            let heartbeat = AppendEntriesRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: last };
+            // If the log differs or the term is over, this commits nothing, and the snapshot takes its usual course.
+            self.enter(self.raft.append_entries(heartbeat)).await.map_err(|error| stopped::<R>(&error))?;
+        }
+        Ok(())
     }
 
     fn ensure_cleared(&self) -> Result<(), Status> {
@@ -219,6 +232,7 @@ impl<R: Runtime> RaftService for Service<R> {
         let staged = self.receiver.receive(&self.messages, request.into_inner()).await?;
         let from = staged.vote.leader_id.node_id;
         let at = staged.snapshot.meta.clone();
+        self.commit_from_log(staged.vote, at.last_log_id).await?;
         let installed = self.enter(self.raft.install_full_snapshot(staged.vote, staged.snapshot)).await;
         let response = installed.map_err(|error| fatal::<R>(&error))?;
         if response.vote == staged.vote {
