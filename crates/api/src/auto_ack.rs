@@ -29,7 +29,7 @@ pub(crate) async fn receive(handle: &Handle, share: &Share, call: ReceiveCall) -
     taken.map(|(found, _held)| found)
 }
 
-/// What the client is told about such a receive that has failed.
+/// The refusal for a failed receive. It names the client's unread replies if they have left no room.
 pub(crate) fn refusal(handle: &Handle, share: &Share, error: CallError) -> Refusal {
     let lacks_room = matches!(error, CallError::Overloaded { .. }) && !share.has_room();
     if lacks_room { Refusal::unread_answers() } else { refused::counted(handle, error) }

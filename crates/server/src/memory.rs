@@ -20,7 +20,7 @@ const LOOK_CLOSELY_EVERY: Duration = Duration::from_millis(25);
 const LIMIT_EVERY: Duration = Duration::from_secs(2);
 /// Between two looks, clients may send one of so many parts of the memory that is left. A request is copied on its way to the log.
 const INTAKE_PARTS: usize = 4;
-/// What they may send however little is left, in bytes: 10 MB/s.
+/// What clients may send however little memory is left, in bytes: 10 MB/s.
 const LEAST_INTAKE: usize = 256 << 10;
 
 /// Keeps the `ports` informed, for ever. Ends at once on a system that does not tell.

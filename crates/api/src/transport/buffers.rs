@@ -26,7 +26,7 @@ pub enum Pressure {
 }
 
 impl Pressure {
-    /// That of a node that has `used` so many bytes of its `limit`.
+    /// The pressure on a node that has `used` so many bytes of its `limit`.
     pub fn of(limit: usize, used: usize) -> Self {
         match used / (limit / 8).max(1) {
             0..6 => Self::Low,

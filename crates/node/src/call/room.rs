@@ -4,15 +4,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The bytes of such messages that may wait for one follower.
+/// The bytes of acked messages that may wait for one follower.
 const FOLLOWER_BYTES: usize = 32 << 20;
 
 /// The room for the reply to one receive.
 #[derive(Clone)]
 pub(crate) enum Room {
-    /// That of a client of this node, whose replies the API counts. The function must not block.
+    /// The room of a client of this node, whose replies the API counts. The function must not block.
     Client(Arc<dyn Fn() -> bool + Send + Sync>),
-    /// That of the follower which has forwarded the receive.
+    /// The room of the follower that has forwarded the receive.
     Follower(Arc<Unsent>),
 }
 

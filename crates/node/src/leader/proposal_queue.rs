@@ -75,7 +75,7 @@ pub(crate) struct PendingRequest {
     pub(crate) slot: Option<Slot>,
     /// What it needs from its queues. It is freed when the outcome is known.
     pub(crate) reservation: Option<Reservation>,
-    /// It is dropped after the reservation, so the caller of a withdrawn request finds that freed.
+    /// This field follows `reservation`, so the reservation is freed before the caller learns of a withdrawal.
     pub(crate) reply: oneshot::Sender<RequestOutcome>,
     own: bool,
     room: Option<Room>,

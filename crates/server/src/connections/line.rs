@@ -104,8 +104,8 @@ impl Line {
         self.carried.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// About how much memory it may hold, in bytes. Beside what the buffers count, each open call can keep one for its largest message.
-    /// That is no larger than what the connection has carried since the call began.
+    /// About how much memory it may hold, in bytes. Beside what the buffers count, each open call can keep a copy of its largest
+    /// message. That message is no larger than what the connection has carried since the call began.
     pub(super) fn weight(&self) -> usize {
         let use_ = self.use_.lock();
         let carried = self.carried.load(Ordering::Relaxed);
