@@ -3,30 +3,38 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
 use ticketrail_node::Handle;
-use ticketrail_node::call::{CallError, Deliveries, ReceiveCall};
-use tokio::task::JoinSet;
+use ticketrail_node::call::{CallError, Deliveries, ReceiveCall, ReplyRoom};
 
 use crate::refused;
 use crate::status::Refusal;
-use crate::transport::Share;
+use crate::transport::{Held, Share};
+
+/// Counts one reply against its client, from when the node has it until the call takes it over.
+#[derive(Debug)]
+struct ClientRoom {
+    share: Share,
+    held: Mutex<Option<Held>>,
+}
+
+impl ReplyRoom for ClientRoom {
+    fn is_full(&self) -> bool {
+        !self.share.has_room()
+    }
+
+    fn fill(&self, bytes: usize) {
+        *self.held.lock() = Some(self.share.hold_anyway(bytes));
+    }
+}
 
 /// Receives for the client of `share`.
 pub(crate) async fn receive(handle: &Handle, share: &Share, call: ReceiveCall) -> Result<Deliveries, CallError> {
     if !call.receive.auto_ack {
         return handle.receive(call).await;
     }
-    let (asked, share) = (share.clone(), share.clone());
-    let handle = handle.clone().taking_while(Arc::new(move || asked.has_room()));
-    // In a task, so that the messages also count while their stream is not polled. The task ends if the call is dropped.
-    let mut task = JoinSet::from_iter([async move {
-        let found = handle.receive(call).await?;
-        let bytes: u64 = found.deliveries.iter().map(|delivery| delivery.content.size()).sum();
-        Ok((found, share.hold_anyway(usize::try_from(bytes).unwrap_or_default())))
-    }]);
-    let Some(Ok(taken)) = task.join_next().await else { return Err(CallError::Unknown) };
-    // From here on, the caller counts the reply.
-    taken.map(|(found, _held)| found)
+    let room = ClientRoom { share: share.clone(), held: Mutex::default() };
+    handle.clone().replying_into(Arc::new(room)).receive(call).await
 }
 
 /// The refusal for a failed receive. It names the client's unread replies if they have left no room.

@@ -19,7 +19,7 @@ use ticketrail_core::{
 
 use crate::call::caller::Source;
 use crate::call::refusals::Refused;
-use crate::call::room::Room;
+use crate::call::room::{ReplyRoom, Room};
 use crate::call::{
     AcquireCall, Acquired, Call, CallError, Deliveries, Denied, Done, Freshness, Guard, Observer, Origin, Outcome,
     ReceiveCall, Requester, SeenWorkers, WhenDone,
@@ -112,10 +112,10 @@ impl Handle {
         Self { observer, ..self }
     }
 
-    /// The same handle. This node proposes a receive that acks at once only while `has_room` says yes. If its wait ends first, it fails
-    /// with [`CallError::Overloaded`].
-    pub fn taking_while(self, has_room: Arc<dyn Fn() -> bool + Send + Sync>) -> Self {
-        Self { room: Some(Room::Client(has_room)), ..self }
+    /// The same handle, for one receive. If it acks at once, it is proposed only while `room` is not full. If there is still none a few
+    /// seconds after its wait, it fails with [`CallError::Overloaded`].
+    pub fn replying_into(self, room: Arc<dyn ReplyRoom>) -> Self {
+        Self { room: Some(room), ..self }
     }
 
     fn observe(&self, command: &Command) -> Option<WhenDone> {

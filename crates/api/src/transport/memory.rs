@@ -385,8 +385,8 @@ impl Share {
     }
 
     /// Counts a receive that asks for this `wait`. Without a place to wait, it still gets the messages that are ready.
-    pub(crate) fn long_poll(&self, wait: Duration) -> LongPoll {
-        LongPoll { place: self.receive(), asked: wait }
+    pub(crate) fn long_poll(&self, wait: Duration) -> PollPlace {
+        PollPlace { place: self.receive(), asked: wait }
     }
 
     /// The counters of open streams, each with its limit.
@@ -464,12 +464,12 @@ impl Drop for Receiving {
 
 /// A receive, with or without a place to wait.
 #[derive(Debug)]
-pub(crate) struct LongPoll {
+pub(crate) struct PollPlace {
     place: Option<Receiving>,
     asked: Duration,
 }
 
-impl LongPoll {
+impl PollPlace {
     pub(crate) fn has_place(&self) -> bool {
         self.place.is_some()
     }

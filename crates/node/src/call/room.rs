@@ -1,57 +1,43 @@
 //! Whether the caller of a receive has room for the reply. Messages that are acked as they are received cannot be given back.
 
-use std::fmt;
+use std::fmt::Debug;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
-/// The bytes of acked messages that may wait for one follower.
-const FOLLOWER_BYTES: usize = 32 << 20;
+/// How often a room that is full is checked again. Any reply to its client or to another may free it, so nothing announces that.
+pub(crate) const ROOM_EVERY: Duration = Duration::from_millis(20);
 
-/// The room for the reply to one receive.
-#[derive(Clone)]
-pub(crate) enum Room {
-    /// The room of a client of this node, whose replies the API counts. The function must not block.
-    Client(Arc<dyn Fn() -> bool + Send + Sync>),
-    /// The room of the follower that has forwarded the receive.
-    Follower(Arc<Unsent>),
+/// The room for the reply to one receive. Its methods must not block.
+pub trait ReplyRoom: Debug + Send + Sync {
+    /// Whether the caller has too many unread replies for another.
+    fn is_full(&self) -> bool;
+
+    /// Counts the reply until this is dropped. The node calls it as soon as it has the reply, also if nothing polls the receive then.
+    fn fill(&self, bytes: usize);
 }
 
-/// The part of one receive in the bytes that wait for its follower. They count until this is dropped.
-pub(crate) struct Unsent {
-    all: Arc<AtomicUsize>,
-    own: AtomicUsize,
-}
+pub(crate) type Room = Arc<dyn ReplyRoom>;
 
-impl Room {
-    /// For a receive of a follower. `unsent` counts the bytes that wait for it.
-    pub(crate) fn of_follower(unsent: &Arc<AtomicUsize>) -> Self {
-        Self::Follower(Arc::new(Unsent { all: unsent.clone(), own: AtomicUsize::new(0) }))
-    }
+/// A room with so many bytes left.
+#[cfg(test)]
+#[derive(Debug)]
+pub(crate) struct TestRoom(pub(crate) parking_lot::Mutex<usize>);
 
-    pub(crate) fn is_full(&self) -> bool {
-        match self {
-            Self::Client(has_room) => !has_room(),
-            Self::Follower(unsent) => unsent.all.load(Ordering::Relaxed) >= FOLLOWER_BYTES,
-        }
-    }
-
-    /// Counts a reply as soon as it is applied. While a follower hangs, nothing polls its calls.
-    pub(crate) fn fill(&self, bytes: usize) {
-        if let Self::Follower(unsent) = self {
-            unsent.own.fetch_add(bytes, Ordering::Relaxed);
-            unsent.all.fetch_add(bytes, Ordering::Relaxed);
-        }
+#[cfg(test)]
+impl TestRoom {
+    pub(crate) fn with(bytes: usize) -> Arc<Self> {
+        Arc::new(Self(bytes.into()))
     }
 }
 
-impl Drop for Unsent {
-    fn drop(&mut self) {
-        self.all.fetch_sub(*self.own.get_mut(), Ordering::Relaxed);
+#[cfg(test)]
+impl ReplyRoom for TestRoom {
+    fn is_full(&self) -> bool {
+        *self.0.lock() == 0
     }
-}
 
-impl fmt::Debug for Room {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Room").field("is_full", &self.is_full()).finish()
+    fn fill(&self, bytes: usize) {
+        let mut left = self.0.lock();
+        *left = left.saturating_sub(bytes);
     }
 }

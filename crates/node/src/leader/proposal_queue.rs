@@ -165,7 +165,7 @@ impl PendingRequest {
 
     /// Whether it is to be proposed. If its caller has no room for the reply, this withdraws it.
     fn is_wanted(&self) -> bool {
-        let lacks_room = || self.room.as_ref().is_some_and(Room::is_full);
+        let lacks_room = || self.room.as_ref().is_some_and(|room| room.is_full());
         self.own || !(self.reply.is_closed() || (lacks_room() && self.cancel_state.withdraw()))
     }
 
@@ -196,11 +196,26 @@ fn taking_of(request: &Request) -> usize {
     }
 }
 
-/// Whether a cost fits into a share of an entry.
-fn fits(cost: Cost, share: EntryShare) -> bool {
-    cost.encoded <= share.of(limits::ENTRY_TARGET_BYTES)
-        && cost.keys <= share.of(limits::ENTRY_KEYS)
-        && cost.written <= share.of(limits::ENTRY_BYTES)
+/// What requests take of an entry.
+#[derive(Debug, Clone, Copy, Default)]
+struct EntrySize {
+    cost: Cost,
+    taking: usize,
+    requests: usize,
+}
+
+impl EntrySize {
+    fn plus(self, pending: &PendingRequest) -> Self {
+        Self { cost: self.cost.plus(pending.cost), taking: self.taking + pending.taking, requests: self.requests + 1 }
+    }
+
+    fn fits(self, share: EntryShare) -> bool {
+        self.cost.encoded <= share.of(limits::ENTRY_TARGET_BYTES)
+            && self.cost.keys <= share.of(limits::ENTRY_KEYS)
+            && self.cost.written <= share.of(limits::ENTRY_BYTES)
+            && self.requests <= share.of(limits::ENTRY_REQUESTS)
+            && self.taking <= TAKING_BYTES
+    }
 }
 
 /// Requests that go into one entry if they fit, such as an enqueue and the receives that its messages can serve.
@@ -263,11 +278,7 @@ impl FairQueue {
             && let Some(mut group) = if only_small { self.pop_small() } else { self.pop_front() }
         {
             group.retain(PendingRequest::is_wanted);
-            let cost = group.iter().fold(entry.cost, |cost, pending| cost.plus(pending.cost));
-            let taking = entry.taking + group.iter().map(|pending| pending.taking).sum::<usize>();
-            let fits = fits(cost, share)
-                && entry.taken.len() + group.len() <= share.of(limits::ENTRY_REQUESTS)
-                && taking <= TAKING_BYTES;
+            let fits = group.iter().fold(entry.size, EntrySize::plus).fits(share);
             if only_small && !fits {
                 self.put_back_last(group);
                 break;
@@ -287,14 +298,11 @@ impl FairQueue {
             }
             for mut pending in group.into_iter().filter(|pending| pending.cancel_state.take()) {
                 self.proposed(&mut pending);
-                entry.taking += pending.taking;
+                entry.size = entry.size.plus(&pending);
                 entry.taken.push(pending);
             }
-            entry.cost = cost;
-            if entry.taken.is_empty() {
-                // Every request of the group was cancelled.
-                (entry.full, entry.cost) = (false, Cost::default());
-            }
+            // Every request of the group may have been cancelled.
+            entry.full &= !entry.taken.is_empty();
         }
     }
 }
@@ -303,8 +311,7 @@ impl FairQueue {
 #[derive(Default)]
 struct EntryBuilder {
     taken: Vec<PendingRequest>,
-    cost: Cost,
-    taking: usize,
+    size: EntrySize,
     full: bool,
 }
 
@@ -430,16 +437,12 @@ fn bytes_of(group: &RequestGroup) -> usize {
 
 /// Cuts a group after the last request that fits into an entry. Returns the rest.
 fn split(group: &mut RequestGroup) -> RequestGroup {
-    let mut cost = Cost::default();
-    let (mut keep, mut taking) = (0, 0);
-    for pending in group.iter().take(limits::ENTRY_REQUESTS) {
-        cost = cost.plus(pending.cost);
-        taking += pending.taking;
-        if keep > 0 && !(fits(cost, EntryShare::All) && taking <= TAKING_BYTES) {
-            break;
-        }
-        keep += 1;
-    }
+    let mut size = EntrySize::default();
+    let fitting = group.iter().take_while(|pending| {
+        size = size.plus(pending);
+        size.fits(EntryShare::All)
+    });
+    let keep = fitting.count().max(1).min(group.len());
     group.split_off(keep)
 }
 

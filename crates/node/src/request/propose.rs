@@ -78,7 +78,7 @@ impl Shared {
                     self.propose_here(request.clone(), slot.clone(), repeat, admitted, deadline).await
                 }
                 (Target::Remote(leader), _) => {
-                    let bound = ForwardLimits { leader, seen: route.seen(), line_by: deadline, answer_by: deadline };
+                    let bound = ForwardLimits::until(deadline, leader, route.seen());
                     let proposed = self.in_reach(self.propose_at(bound, &request, repeat)).await;
                     proposed.unwrap_or_else(|| Attempt::Failed(self.unknown()))
                 }

@@ -191,7 +191,7 @@ impl Shared {
             let attempt = match route.target() {
                 Target::Local => self.read_point_here(deadline).await,
                 Target::Remote(leader) => {
-                    let bound = ForwardLimits { leader, seen: route.seen(), line_by: deadline, answer_by: deadline };
+                    let bound = ForwardLimits::until(deadline, leader, route.seen());
                     self.read_point_at(bound).await
                 }
                 Target::Stopped => return Err(self.unknown()),

@@ -13,7 +13,7 @@ use ticketrail_core::{Command, Fault, Rejection, Reply, Request, RequestId, Time
 use tokio::time::{sleep, timeout_at};
 
 use crate::call::caller::Source;
-use crate::call::room::Room;
+use crate::call::room::{ROOM_EVERY, Room};
 use crate::call::sessions::{Slot, is_spoiled};
 use crate::call::{CallError, Deliveries, ReceiveCall, Unavailable};
 use crate::leader::batching::handles_of;
@@ -50,8 +50,9 @@ enum Round {
 /// The least time that a receive gets to find the leader and a session, however short its wait.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How often a receive checks whether its caller has made room.
-const ROOM_EVERY: Duration = Duration::from_millis(20);
+/// How much longer than its wait a receive waits for room. A client that reads its replies makes some in that time. The rest of [`GRACE`]
+/// is for the log.
+const ROOM_GRACE: Duration = Duration::from_secs(5);
 
 /// A receive, over all its attempts.
 pub(crate) struct LongPoll {
@@ -167,6 +168,9 @@ impl Shared {
         receiving: &mut LongPoll,
         deadline: Instant,
     ) -> Attempt<Deliveries> {
+        if let Err(error) = self.until_room(receiving, deadline).await {
+            return Attempt::Failed(error);
+        }
         let now = self.config.clock.now();
         let command = Command::Receive(receiving.call.receive.clone());
         let request = match receiving.call.id {
@@ -189,6 +193,7 @@ impl Shared {
             line_by: deadline.max(now + PATIENCE),
             // The leader waits up to `GRACE` for a receive that it has proposed. `PATIENCE` is for its answer to travel here.
             answer_by: deadline.max(self.config.clock.now()) + GRACE + PATIENCE,
+            reply_room: receiving.room.clone(),
         };
         let before = self.config.clock.now().duration_since(receiving.begun);
         let polled = self.poll_at(bound, &request, receiving.repeat, (deadline, receiving.call.auto_create)).await;
@@ -302,8 +307,8 @@ impl Shared {
                     // Others may have its messages.
                     self.waiting_receives.look_again(queues.into_iter().collect());
                     receiving.slot.take_if(|_| !receiving.repeat);
-                    if timeout_at(deadline, until_room(receiving.room.as_ref())).await.is_err() {
-                        return Attempt::Failed(CallError::Overloaded { queued_bytes: self.queue.bytes() });
+                    if let Err(error) = self.until_room(receiving, deadline).await {
+                        return Attempt::Failed(error);
                     }
                 }
                 // Another attempt with this id got messages while this one waited: they are for both.
@@ -315,6 +320,20 @@ impl Shared {
                 Round::Ended(attempt) => return attempt,
             }
         }
+    }
+
+    /// Waits until the caller has room for the reply.
+    async fn until_room(&self, receiving: &LongPoll, deadline: Instant) -> Result<(), CallError> {
+        while receiving.room.as_ref().is_some_and(|room| room.is_full()) {
+            if self.is_draining() {
+                return Err(CallError::Unavailable(Unavailable::Draining));
+            }
+            if self.config.clock.now() >= deadline + ROOM_GRACE {
+                return Err(CallError::Overloaded { queued_bytes: self.queue.bytes() });
+            }
+            sleep(ROOM_EVERY).await;
+        }
+        Ok(())
     }
 
     /// Whether `apply` will refuse a receive: one of its queues feeds a saga, or has a dependency although the receive acks at
@@ -422,15 +441,6 @@ impl Shared {
                 Attempt::Done(Deliveries { deliveries, reply: Some(reply), origin: self.origin_of(term), waited })
             }
             Err(fault) => Attempt::Failed(self.fault(&fault)),
-        }
-    }
-}
-
-async fn until_room(room: Option<&Room>) {
-    loop {
-        sleep(ROOM_EVERY).await;
-        if !room.is_some_and(Room::is_full) {
-            return;
         }
     }
 }

@@ -131,7 +131,7 @@ async fn propose(shared: &Arc<Shared>, open: OpenSession) -> Attempt<Done> {
         let attempt = match route.target() {
             Target::Local => propose_here(shared, command).await,
             Target::Remote(leader) => {
-                let bound = ForwardLimits { leader, seen: route.seen(), line_by: by, answer_by: by };
+                let bound = ForwardLimits::until(by, leader, route.seen());
                 shared.propose_at(bound, &Request::anonymous(command), false).await
             }
             Target::Stopped => return Attempt::Elsewhere(None),

@@ -29,7 +29,7 @@ impl Shared {
             Target::Stopped => return None,
         };
         let by = self.config.clock.now() + WAIT;
-        let bound = ForwardLimits { leader, seen: route.seen(), line_by: by, answer_by: by };
+        let bound = ForwardLimits::until(by, leader, route.seen());
         let queue = |(id, QueueRef { namespace, name }): &(QueueId, QueueRef)| pb::WorkersQueue {
             id: id.0,
             namespace: namespace.clone(),

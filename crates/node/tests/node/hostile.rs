@@ -374,11 +374,12 @@ impl Garbage {
     fn call(&mut self, line: &Line) -> pb::ForwardRequest {
         use pb::forward_request::What;
         let (request, repeat) = (self.bytes(), self.rng.bool());
-        let what = match self.rng.u8(..5) {
+        let what = match self.rng.u8(..6) {
             0 => Some(What::Propose(pb::Propose { request, repeat, timeout_ms: self.number() })),
             1 => Some(What::Poll(pb::Poll { request, repeat, wait_ms: self.number(), auto_create: true })),
             2 => Some(What::ReadIndex(pb::ReadIndex {})),
             3 => Some(What::Cancel(pb::Cancel {})),
+            4 => Some(What::Pause(pb::Pause { calls: vec![self.number()] })),
             _ => None,
         };
         pb::ForwardRequest { header: self.header(line), call: self.number(), what }

@@ -6,6 +6,8 @@ use ticketrail_core::command::{Commit, Content, Enqueue, OpenSession, Receive, S
 use ticketrail_core::reply::{Answered, Received, Taken};
 
 use super::*;
+use crate::call::room::TestRoom;
+use crate::request::forwarding::room::FollowerRoom;
 
 fn enqueue(body: usize) -> (PendingRequest, ReplyReceiver) {
     let content = Content { body: Bytes::from(vec![7; body]), ..Content::default() };
@@ -352,7 +354,7 @@ fn an_entry_is_closed_by_what_its_receives_may_ack_at_once() {
 #[test]
 fn a_receive_without_room_is_withdrawn_unless_it_may_be_in_the_log() {
     let queue = ProposalQueue::new(usize::MAX);
-    let with = |has_room: bool| taking(1, Some(Room::Client(Arc::new(move || has_room))));
+    let with = |has_room: bool| taking(1, Some(TestRoom::with(usize::from(has_room))));
     let (all, waiting): (Vec<_>, Vec<_>) = [false, true, false].into_iter().map(with).unzip();
     assert!(all[2].cancel_state.take());
     queue.push_own(all);
@@ -362,13 +364,13 @@ fn a_receive_without_room_is_withdrawn_unless_it_may_be_in_the_log() {
 
 #[test]
 fn replies_that_a_follower_has_not_fetched_hold_up_its_other_receives() {
-    let (queue, unsent) = (ProposalQueue::new(usize::MAX), Arc::default());
+    let (queue, follower) = (ProposalQueue::new(usize::MAX), Arc::<FollowerRoom>::default());
     let proposed = |room: &Room| {
         let (pending, waiting) = taking(1, Some(room.clone()));
         queue.push_own(vec![pending]);
         queue.take().pop().map(|pending| (pending, waiting))
     };
-    let [first, second] = [(); 2].map(|()| Room::of_follower(&unsent));
+    let [first, second] = [1, 2].map(|call| follower.of_poll(call));
     let content = Bytes::from(vec![7; 32 << 20]);
     let received = Received { taken: vec![Taken { content, ..Taken::default() }], ..Received::default() };
     let reply = Reply { answered: Some(Answered::Received(received)), ..Reply::default() };

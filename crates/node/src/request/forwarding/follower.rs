@@ -21,8 +21,10 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval, sleep, sleep_until, timeout};
 use tonic::Streaming;
 
+use super::pauses::Pauses;
 use super::{longest_silence, wire};
 use crate::call::caller::{Caller, count_down, room_for};
+use crate::call::room::{self, ROOM_EVERY};
 use crate::call::{CallError, Deliveries, Done, Unavailable};
 use crate::leader::lease_release::LeaseReleases;
 use crate::peer::connections::{MESSAGE_BYTES, PeerChannel, Peers};
@@ -230,6 +232,7 @@ struct StreamState {
     /// Messages that the transport has not taken yet. Each call has at most two: the call itself, and its cancellation.
     out: VecDeque<(u64, What)>,
     calls: BTreeMap<u64, UnansweredCall>,
+    pauses: Pauses,
     last: u64,
     /// Since when there has always been at least one call without an answer.
     busy_since: Instant,
@@ -262,12 +265,19 @@ enum CallAnswer {
 
 impl LeaderStream {
     fn new(leader: u64, releases: Arc<LeaseReleases>, now: Instant) -> Self {
-        let inner = StreamState { open: true, out: VecDeque::new(), calls: BTreeMap::new(), last: 0, busy_since: now };
+        let (out, calls, pauses) = Default::default();
+        let inner = StreamState { open: true, out, calls, pauses, last: 0, busy_since: now };
         Self { leader, inner: Mutex::new(inner), filled: Notify::new(), releases }
     }
 
     /// Queues a call on the stream. Returns `None` if the stream is closed.
-    fn ask(self: &Arc<Self>, what: What, room: Room, now: Instant) -> Option<ForwardedCall> {
+    fn ask(
+        self: &Arc<Self>,
+        what: What,
+        room: Room,
+        reply_room: Option<&room::Room>,
+        now: Instant,
+    ) -> Option<ForwardedCall> {
         let mut inner = self.inner.lock();
         if !inner.open {
             return None;
@@ -279,6 +289,9 @@ impl LeaderStream {
         let call = inner.last;
         let (owner, answer) = oneshot::channel();
         inner.calls.insert(call, UnansweredCall { sent: false, owner: Owner::Waiting(owner), _room: room });
+        if let Some(reply_room) = reply_room {
+            inner.pauses.watch(call, reply_room);
+        }
         inner.out.push_back((call, what));
         drop(inner);
         self.filled.notify_one();
@@ -292,6 +305,9 @@ impl LeaderStream {
                 let mut inner = self.inner.lock();
                 if !inner.open {
                     return None;
+                }
+                if let Some(calls) = inner.pauses.take_change() {
+                    return Some((0, What::Pause(pb::Pause { calls })));
                 }
                 while let Some((call, what)) = inner.out.pop_front() {
                     // A call that was withdrawn in time is skipped.
@@ -332,8 +348,18 @@ impl LeaderStream {
         true
     }
 
+    /// Tells the leader if other polls than before lack room.
+    fn check_rooms(&self) {
+        if self.inner.lock().pauses.check() {
+            self.filled.notify_one();
+        }
+    }
+
     /// Passes an answer of the leader on to its attempt.
     fn told(&self, call: u64, outcome: Outcome) {
+        if self.inner.lock().pauses.answered(call, || outcome.encoded_len()) {
+            self.filled.notify_one();
+        }
         // The call counts as in flight until its leases are handed on, because a shutdown waits for both.
         let Some(UnansweredCall { owner, _room, .. }) = self.inner.lock().calls.remove(&call) else { return };
         let unread = match owner {
@@ -430,6 +456,15 @@ pub(crate) struct ForwardLimits {
     pub(crate) line_by: Instant,
     /// Until when the caller waits for the answer.
     pub(crate) answer_by: Instant,
+    /// The client's room, for a poll with auto-ack.
+    pub(crate) reply_room: Option<room::Room>,
+}
+
+impl ForwardLimits {
+    /// For a call that ends at `deadline`, with or without a stream.
+    pub(crate) fn until(deadline: Instant, leader: u64, seen: RaftStatus) -> Self {
+        Self { leader, seen, line_by: deadline, answer_by: deadline, reply_room: None }
+    }
 }
 
 impl Shared {
@@ -501,7 +536,9 @@ impl Shared {
             Err(attempt) => return attempt,
         };
         let now = self.config.clock.now();
-        let Some(mut asking) = line.ask(what(now), room, now) else { return Attempt::Elsewhere(None) };
+        let Some(mut asking) = line.ask(what(now), room, bound.reply_room.as_ref(), now) else {
+            return Attempt::Elsewhere(None);
+        };
         tokio::select! {
             biased;
             told = &mut asking.answer => attempt(told),
@@ -641,9 +678,13 @@ async fn serve(shared: &Shared, held: &Held, mut answers: Streaming<ForwardReply
     let mut heard = shared.config.clock.now();
     let mut look = interval(silence / 4);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut resume = interval(ROOM_EVERY);
+    resume.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
+        let has_paused = line.inner.lock().pauses.any();
         tokio::select! {
             biased;
+            _ = resume.tick(), if has_paused => line.check_rooms(),
             answer = answers.message() => {
                 let answer = match answer {
                     Ok(Some(answer)) => answer,
@@ -664,6 +705,7 @@ async fn serve(shared: &Shared, held: &Held, mut answers: Streaming<ForwardReply
                 }
             }
             _ = look.tick() => {
+                line.check_rooms();
                 let leads = shared.raft_status.borrow().leader == Some(line.leader);
                 match line.busy_since() {
                     Some(since) if shared.config.clock.now().saturating_duration_since(since.max(heard)) >= silence => {

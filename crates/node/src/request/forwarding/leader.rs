@@ -5,14 +5,13 @@
 //! or was never given.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use prost::Message as _;
 use ticketrail_core::reply::Invalid;
@@ -25,6 +24,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep_until;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::room::FollowerRoom;
 use super::{sign_of_life, wire};
 use crate::call::room::Room;
 use crate::call::{CallError, Deliveries, Done, ReceiveCall};
@@ -176,8 +176,7 @@ struct Answering {
     requests: Streaming<ForwardRequest>,
     follower: Option<u64>,
     calls: Arc<Calls>,
-    /// The bytes of acked messages that the stream has not passed on yet.
-    unsent: Arc<AtomicUsize>,
+    room: Arc<FollowerRoom>,
     next_sign: Instant,
 }
 
@@ -190,28 +189,29 @@ impl Drop for Answering {
 impl Answering {
     fn new(shared: Arc<Shared>, requests: Streaming<ForwardRequest>) -> Self {
         let next_sign = shared.config.clock.now();
-        Self { shared, requests, follower: None, calls: Arc::default(), unsent: Arc::default(), next_sign }
+        Self { shared, requests, follower: None, calls: Arc::default(), room: Arc::default(), next_sign }
     }
 
     /// The next answer. `None`: the stream has ended.
     async fn next(&mut self) -> Option<Result<ForwardReply, Status>> {
         loop {
+            // Answers go first, but a steady flow of acked messages must not keep their pause from being read.
+            let urgent = if self.room.unsent_bytes() > 0 { self.requests.message().now_or_never() } else { None };
             let busy = self.calls.count() > 0;
-            tokio::select! {
-                biased;
-                next = std::future::poll_fn(|context| self.calls.poll(context)) => match next {
-                    Next::Answer(call, outcome) => return Some(Ok(self.answer(call, Some(outcome)))),
-                    Next::Ended => return Some(Err(Status::aborted("a newer stream of the same node has taken over"))),
+            let request = match urgent {
+                Some(request) => request,
+                None => tokio::select! {
+                    biased;
+                    next = std::future::poll_fn(|context| self.calls.poll(context)) => return Some(match next {
+                        Next::Answer(call, outcome) => Ok(self.answer(call, Some(outcome))),
+                        Next::Ended => Err(Status::aborted("a newer stream of the same node has taken over")),
+                    }),
+                    request = self.requests.message() => request,
+                    () = sleep_until(self.next_sign), if busy => return Some(Ok(self.answer(0, None))),
                 },
-                request = self.requests.message() => match request {
-                    Ok(Some(request)) => {
-                        if let Err(status) = self.take(request) {
-                            return Some(Err(status));
-                        }
-                    }
-                    Ok(None) | Err(_) => return None,
-                },
-                () = sleep_until(self.next_sign), if busy => return Some(Ok(self.answer(0, None))),
+            };
+            if let Err(status) = self.take(request.ok()??) {
+                return Some(Err(status));
             }
         }
     }
@@ -241,6 +241,7 @@ impl Answering {
         let (call, shared) = (request.call, self.shared.clone());
         match request.what {
             Some(What::Cancel(_)) => self.calls.cancel(call),
+            Some(What::Pause(pause)) => self.room.pause(pause.calls),
             Some(_) if self.calls.count() >= CALLS => {
                 let queued_bytes = shared.queue.bytes();
                 let full: Attempt<Done> = Attempt::Failed(CallError::Overloaded { queued_bytes });
@@ -252,7 +253,7 @@ impl Answering {
             Some(What::Workers(asked)) => {
                 self.calls.start(call, async move { wire::of_workers(shared.workers_for(asked)) });
             }
-            Some(What::Poll(poll)) => self.calls.start(call, poll_for(shared, poll, Room::of_follower(&self.unsent))),
+            Some(What::Poll(poll)) => self.calls.start(call, poll_for(shared, poll, self.room.of_poll(call))),
             Some(What::ReadIndex(_)) => self.calls.start(call, async move {
                 let deadline = shared.config.clock.now() + READ;
                 let attempt = match not_here(&shared) {

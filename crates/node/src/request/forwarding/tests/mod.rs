@@ -2,6 +2,7 @@
 
 mod net;
 mod rig;
+mod rooms;
 
 use std::sync::Arc;
 use std::time::Duration;
