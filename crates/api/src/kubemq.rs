@@ -53,7 +53,7 @@ use crate::audit::Asker;
 use crate::call;
 use crate::queue::QueueApi;
 use crate::status::Refusal;
-use crate::transport::{Requests, Share, Spawner, memory_with};
+use crate::transport::{Outbox, Requests, Share, Spawner, memory_with};
 
 /// The version of KubeMQ with which the SDKs compare theirs. They only warn.
 const VERSION: &str = "2.6.0";
@@ -150,8 +150,7 @@ impl Kubemq for KubemqApi {
         request: Request<ReceiveQueueMessagesRequest>,
     ) -> Result<Response<ReceiveQueueMessagesResponse>, Status> {
         let (work, timeout) = (self.work(), call::timeout(request.metadata()));
-        let share = Share::of(&request);
-        share.check()?;
+        let (share, deadline) = (Share::of(&request), call::deadline(request.metadata()));
         let ReceiveQueueMessagesRequest {
             request_id,
             client_id,
@@ -161,11 +160,20 @@ impl Kubemq for KubemqApi {
             is_peak,
         } = request.into_inner();
         let found = if is_peak {
+            share.check(timeout).await?;
             work.peek(&channel, max, timeout).await
         } else {
             let wait = seconds(wait_time_seconds).min(call::wait_within(timeout));
-            let take =
-                Take { channel, max, share: share.clone(), wait, auto_ack: true, lease_ms: 0, worker: client_id };
+            let take = Take {
+                channel,
+                max,
+                share: share.clone(),
+                wait,
+                deadline,
+                auto_ack: true,
+                lease_ms: 0,
+                worker: client_id,
+            };
             work.take(take).await.map(|taken| taken.into_iter().map(|taken| taken.message).collect())
         };
         let (messages, error) = match found {
@@ -239,8 +247,12 @@ impl Kubemq for KubemqApi {
     ) -> Result<Response<Self::StreamQueueMessageStream>, Status> {
         let work = self.work();
         let (sender, answers) = answers();
-        Spawner::of(&request).spawn(single::serve(work, Requests::new(request, |_| memory_with(1)), sender));
-        Ok(Response::new(answers))
+        let (share, outbox, spawner) = (Share::of(&request), Outbox::default(), Spawner::of(&request));
+        let incoming = Requests::new(request, |_| memory_with(1));
+        spawner.spawn(single::serve(work, (share, outbox.clone()), incoming, sender));
+        let mut response: Response<Self::StreamQueueMessageStream> = Response::new(answers);
+        response.extensions_mut().insert(outbox);
+        Ok(response)
     }
 
     async fn queues_info(&self, request: Request<QueuesInfoRequest>) -> Result<Response<QueuesInfoResponse>, Status> {

@@ -10,14 +10,13 @@
 //! - `call`: what all calls share: request ids, timeouts ([`parse_timeout`]), the freshness of reads; `wait`: reads that wait;
 //! - `access`: who may do what, and how much; `client`: gives each call services of its own, for its client;
 //! - `audit`: what the audit log, and the log of this node, are told of each change by an operator; `refused`: counts refusals;
-//! - `stream`: `Produce`, `Consume` and `WatchSingleton`; `auto_ack`: receives that ack at once need room for their reply;
+//! - `stream`: `Produce`, `Consume` and `WatchSingleton`; `receiving`: receives need room for their reply;
 //! - [`Transport`]: memory limits and timeouts for every request and answer;
 //! - [`NamesLeader`]: tells clients the leader's address; [`NamesCluster`]: lets them check which cluster they have reached.
 
 mod access;
 mod admin;
 mod audit;
-mod auto_ack;
 mod call;
 mod client;
 mod cluster;
@@ -30,6 +29,7 @@ mod kubemq;
 mod leader;
 mod leases;
 mod queue;
+mod receiving;
 mod refused;
 mod saga;
 mod scaler;

@@ -15,15 +15,16 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::Settings;
-use crate::auto_ack;
 use crate::call::{self, Changed};
 use crate::convert::field::{self, duration_of_ms};
 use crate::convert::{cancel, message, receive, settle, singleton};
 use crate::leader::{self, Leader};
 use crate::leases::OnTheWay;
+use crate::receiving;
+use crate::refused;
 use crate::status::{FieldError, Refusal};
 use crate::stream::{Closing, Outgoing, consume, produce};
-use crate::transport::{Held, Outbox, Share};
+use crate::transport::{Outbox, Share};
 use crate::wait::Wait;
 
 /// How long a receive from a missing queue waits for the current settings of its namespace. Then it goes on with those of this node.
@@ -82,20 +83,6 @@ impl QueueApi {
         }
         let current = call::makes_queues(&node, &queue.namespace, Freshness::Linearizable, timeout.min(CATCH_UP));
         Ok(current.await.unwrap_or(known))
-    }
-
-    /// Counts the deliveries as unsent answers. If there is no room for them, they are released, and this returns `None`.
-    pub(crate) fn hold(&self, share: &Share, bytes: usize, deliveries: &[v1::Delivery]) -> Option<Held> {
-        // Messages that were acked as they were received cannot be released.
-        let leased = deliveries.iter().map(|delivery| &delivery.lease_token).filter(|token| !token.is_empty());
-        if leased.clone().next().is_none() {
-            return Some(share.hold_anyway(bytes));
-        }
-        let held = share.hold(bytes);
-        if held.is_none() {
-            self.handle.give_back(leased.cloned());
-        }
-        held
     }
 
     /// Proposes a commit, with a request id that has been decoded already.
@@ -242,48 +229,41 @@ impl QueueService for QueueApi {
     async fn receive(&self, request: Request<v1::ReceiveRequest>) -> Result<Response<v1::ReceiveResponse>, Status> {
         let (deadline, timeout) = (call::deadline(request.metadata()), call::timeout(request.metadata()));
         let share = Share::of(&request);
-        share.check()?;
         let mut wire = request.into_inner();
         let (id, repeat) = field::request_id(wire.request_id.take())?;
         // A repeat with the same request id gets the messages that are still leased, maybe before the first answer is
         // known to be lost. So leases of a request with an id are not released.
         let has_id = id.is_some();
-        let (mut receive, wait) = receive::receive(wire)?;
-        // A repeat must be the same request.
-        if !has_id {
-            receive.max_bytes = share.max_bytes(receive.max_bytes);
-        }
+        let (receive, wait) = receive::receive(wire)?;
         let wait = deadline.map_or(wait, |deadline| wait.min(call::wait_within(deadline)));
         let auto_create = self.waits_for_queues(&receive, timeout).await?;
         let poll = share.long_poll(wait);
         let call = ReceiveCall { receive, id, repeat, wait: poll.wait(), auto_create };
-        let receiving = auto_ack::receive(&self.handle, &share, call);
-        let Deliveries { deliveries, reply, origin, waited } = match deadline {
+        let receiving = receiving::receive((&self.handle, &share), call, deadline, |found| {
+            let (Deliveries { deliveries, reply, origin, waited }, skipped) = (found, self.handle.skipped());
+            let response = v1::ReceiveResponse {
+                deliveries: deliveries.into_iter().map(|delivery| message::delivery(delivery, skipped)).collect(),
+                position: reply.map(|reply| call::position(&reply, origin)),
+                origin: Some(call::origin(origin)),
+                waited: Some(field::duration(waited)),
+            };
+            let bytes = response.encoded_len();
+            (response, bytes)
+        });
+        let late = |_| Err(refused::counted(&self.handle, CallError::Unknown));
+        let (response, held) = match deadline {
             // If the deadline passes, the future is dropped, and the messages that it has leased are released.
-            Some(deadline) => tokio::time::timeout(deadline, receiving).await.unwrap_or(Err(CallError::Unknown)),
+            Some(deadline) => tokio::time::timeout(deadline, receiving).await.unwrap_or_else(late),
             None => receiving.await,
-        }
-        .map_err(|error| auto_ack::refusal(&self.handle, &share, error))?;
-        if poll.is_refused(&deliveries) {
+        }?;
+        if poll.is_refused(&response.deliveries) {
             return Err(Refusal::too_many_receives().into());
         }
-        let skipped = self.handle.skipped();
-        let response = v1::ReceiveResponse {
-            deliveries: deliveries.into_iter().map(|delivery| message::delivery(delivery, skipped)).collect(),
-            position: reply.map(|reply| call::position(&reply, origin)),
-            origin: Some(call::origin(origin)),
-            waited: Some(field::duration(waited)),
-        };
-        match self.hold(&share, response.encoded_len(), &response.deliveries) {
-            Some(held) => {
-                let leases = OnTheWay::new(self.handle.clone());
-                if !has_id {
-                    leases.add(response.deliveries.iter().map(|delivery| delivery.lease_token.clone()));
-                }
-                Ok(leases.leave_with(held.with(response)))
-            }
-            None => Err(Refusal::unread_answers().into()),
+        let leases = OnTheWay::new(self.handle.clone());
+        if !has_id {
+            leases.add(response.deliveries.iter().map(|delivery| delivery.lease_token.clone()));
         }
+        Ok(leases.leave_with(held.with(response)))
     }
 
     async fn settle(&self, request: Request<v1::SettleRequest>) -> Result<Response<v1::SettleResponse>, Status> {
@@ -334,7 +314,7 @@ impl QueueService for QueueApi {
     async fn peek(&self, request: Request<v1::PeekRequest>) -> Result<Response<v1::PeekResponse>, Status> {
         let timeout = call::timeout(request.metadata());
         let share = Share::of(&request);
-        share.check()?;
+        share.check(timeout).await?;
         let v1::PeekRequest { namespace, queue, state, page_size, page_token, omit_bodies, stale_ok, filter } =
             request.into_inner();
         let filter = message::filter(filter)?;
@@ -366,7 +346,7 @@ impl QueueService for QueueApi {
     async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetResponse>, Status> {
         let timeout = call::timeout(request.metadata());
         let share = Share::of(&request);
-        share.check()?;
+        share.check(timeout).await?;
         let wait = Wait::of(&request, request.get_ref().wait.as_ref())?;
         let wire = request.into_inner();
         let freshness = call::freshness(wire.stale_ok);

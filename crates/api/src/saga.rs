@@ -278,7 +278,7 @@ impl SagaService for SagaApi {
     async fn get_saga(&self, request: Request<v1::GetSagaRequest>) -> Result<Response<v1::GetSagaResponse>, Status> {
         let timeout = call::timeout(request.metadata());
         let share = Share::of(&request);
-        share.check()?;
+        share.check(timeout).await?;
         let items = Items::of(request.get_ref())?;
         self.wait_for_saga(&request).await?;
         let v1::GetSagaRequest { saga, shadow, with_payloads, .. } = request.into_inner();

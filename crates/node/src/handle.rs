@@ -112,8 +112,8 @@ impl Handle {
         Self { observer, ..self }
     }
 
-    /// The same handle, for one receive. If it acks at once, it is proposed only while `room` is not full. If there is still none a few
-    /// seconds after its wait, it fails with [`CallError::Overloaded`].
+    /// The same handle, for one receive. If it acks at once, it is proposed only while `room` is not full. If it is still full when its
+    /// patience ends, it fails with [`CallError::Overloaded`].
     pub fn replying_into(self, room: Arc<dyn ReplyRoom>) -> Self {
         Self { room: Some(room), ..self }
     }

@@ -306,6 +306,7 @@ async fn poll(work: Work, share: Share, sdk: Sdk, request: QueuesDownstreamReque
             channel: request.channel.clone(),
             max: request.max_items,
             wait: poll.wait(),
+            deadline: None,
             share: share.clone(),
             auto_ack: request.auto_ack,
             lease_ms,

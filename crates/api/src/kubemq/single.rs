@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use prost::Message as _;
 use ticketrail_proto::kubemq::{
     QueueMessage, StreamQueueMessagesRequest, StreamQueueMessagesResponse, StreamRequestType as Type,
 };
@@ -11,7 +12,7 @@ use tonic::Status;
 
 use super::work::{How, Lease, Take, Work, lease_ms, queue};
 use super::{message, seconds};
-use crate::transport::{Requests, Share};
+use crate::transport::{Outbox, Requests, Share};
 
 /// The lease if the client gives none.
 const VISIBILITY: i32 = 60;
@@ -26,6 +27,7 @@ struct Held {
 /// Serves a stream until its message is settled.
 pub(super) async fn serve(
     work: Work,
+    (share, outbox): (Share, Outbox),
     mut incoming: Requests<StreamQueueMessagesRequest>,
     answers: Sender<Result<StreamQueueMessagesResponse, Status>>,
 ) {
@@ -57,7 +59,7 @@ pub(super) async fn serve(
             biased;
             // A message that is being taken goes back by itself.
             () = answers.closed(), if kind == Type::ReceiveMessage => break,
-            done = carry_out(&work, &mut held, request) => done,
+            done = carry_out(&work, &share, &mut held, request) => done,
         };
         // A settlement ends the stream, and so does a wait without a message.
         let goes_on = held.is_some();
@@ -65,6 +67,7 @@ pub(super) async fn serve(
             Ok(message) => StreamQueueMessagesResponse { message, ..reply(&id, kind) },
             Err(error) => refused(&id, kind, error),
         };
+        outbox.put(share.hold_anyway(answer.encoded_len()));
         let _ = answers.send(Ok(answer)).await;
         if !goes_on {
             return;
@@ -78,6 +81,7 @@ pub(super) async fn serve(
 
 async fn carry_out(
     work: &Work,
+    share: &Share,
     held: &mut Option<Held>,
     request: StreamQueueMessagesRequest,
 ) -> Result<Option<QueueMessage>, String> {
@@ -99,8 +103,16 @@ async fn carry_out(
             return Err("Error 128: expected the message of this stream to be settled before the next one".to_owned());
         }
         let wait = seconds(wait_time_seconds).max(Duration::from_secs(1));
-        let take =
-            Take { channel, max: 1, share: Share::default(), wait, auto_ack: false, lease_ms, worker: client_id };
+        let take = Take {
+            channel,
+            max: 1,
+            share: share.clone(),
+            wait,
+            deadline: None,
+            auto_ack: false,
+            lease_ms,
+            worker: client_id,
+        };
         let taken = work.take(take).await?.pop();
         let taken = taken.ok_or("Error 138: no new message in queue, wait time expired")?;
         let ends = work.queue.handle.now() + Duration::from_millis(taken.remaining_ms);

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use prost::Message as _;
 use ticketrail_core::command::{Ack, Commit, Extend, Failure, QueueRef, Receive, Release, Retry, Settle, Verdict};
 use ticketrail_core::query::{MessageInfo, Query};
 use ticketrail_core::reply::{Committed, EnqueueOutcome, SettleOutcome};
@@ -15,12 +16,12 @@ use tokio::time::sleep;
 use tonic::Code;
 
 use super::message::{self, Sending};
-use crate::auto_ack;
 use crate::call;
 use crate::convert::field;
 use crate::queue::QueueApi;
+use crate::receiving;
 use crate::status::{self, Refusal};
-use crate::transport::Share;
+use crate::transport::{Held, Share};
 
 /// How long a settlement may take, elections included.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,6 +44,8 @@ pub(super) struct Take {
     /// Whose memory the answer takes up.
     pub(super) share: Share,
     pub(super) wait: Duration,
+    /// The deadline of the call, if it has one.
+    pub(super) deadline: Option<Duration>,
     /// Whether they are done as they are taken.
     pub(super) auto_ack: bool,
     /// The lease; 0: the queue's.
@@ -59,6 +62,12 @@ pub(super) struct Taken {
     pub(super) lease: Lease,
     pub(super) remaining_ms: u64,
     pub(super) message: QueueMessage,
+}
+
+/// Messages, and their bytes in an answer.
+pub(super) fn with_size(taken: Vec<Taken>) -> (Vec<Taken>, usize) {
+    let bytes = taken.iter().map(|taken| taken.message.encoded_len()).sum();
+    (taken, bytes)
 }
 
 /// A leased message.
@@ -221,32 +230,32 @@ impl Work {
 
     /// Takes messages as soon as there is one. Without any, it waits as long as it was told.
     pub(super) async fn take(&self, take: Take) -> Result<Vec<Taken>, String> {
-        let Take { channel, max, share, wait, auto_ack, lease_ms, worker } = take;
+        let Take { channel, max, share, wait, deadline, auto_ack, lease_ms, worker } = take;
         let most = u32::try_from(limits::BATCH).unwrap_or(u32::MAX);
         let mut receive = Receive {
             queues: vec![queue(&channel)?],
             max: u32::try_from(max).ok().filter(|max| *max > 0).unwrap_or(most).min(most),
-            max_bytes: share.max_bytes(0),
             lease_ms,
             worker: shortened(worker),
             auto_ack,
             ..Receive::default()
         };
-        let deadline = self.queue.handle.now() + wait;
+        let begun = self.queue.handle.now();
         loop {
-            let left = deadline.saturating_duration_since(self.queue.handle.now());
-            let received = self.receive(&share, receive.clone(), left.min(WAIT)).await;
-            match received {
+            let spent = self.queue.handle.now().duration_since(begun);
+            let (left, deadline) = (wait.saturating_sub(spent), deadline.map(|all| all.saturating_sub(spent)));
+            match self.receive(&share, receive.clone(), left.min(WAIT), deadline).await {
                 // These were leased in place of an ack at once.
-                Ok(taken) if auto_ack && !receive.auto_ack && !taken.is_empty() => {
+                Ok((taken, _held)) if auto_ack && !receive.auto_ack && !taken.is_empty() => {
                     let leases: Vec<Lease> = taken.iter().map(|taken| taken.lease.clone()).collect();
                     self.settle(&leases, &How::Ack).await?;
                     let done = |taken: Taken| Taken { lease: Lease { token: Bytes::new(), ..taken.lease }, ..taken };
                     return Ok(taken.into_iter().map(done).collect());
                 }
-                Ok(taken) if !taken.is_empty() || left <= WAIT => return Ok(taken),
+                Ok((taken, _)) if !taken.is_empty() || left <= WAIT => return Ok(taken),
                 Ok(_) => {}
                 Err(refusal) if refusal.code == Code::Unavailable && left > AGAIN => sleep(AGAIN).await,
+                Err(refusal) if refusal.is_for_unread() && self.queue.handle.now() < begun + wait => sleep(AGAIN).await,
                 // The limits of a dependency count leases.
                 Err(refusal) if receive.auto_ack && refusal.is_about("auto_ack") => receive.auto_ack = false,
                 Err(refusal) => return Err(refusal.message),
@@ -254,13 +263,19 @@ impl Work {
         }
     }
 
-    async fn receive(&self, share: &Share, receive: Receive, wait: Duration) -> Result<Vec<Taken>, Refusal> {
-        let handle = &self.queue.handle;
+    async fn receive(
+        &self,
+        share: &Share,
+        receive: Receive,
+        wait: Duration,
+        deadline: Option<Duration>,
+    ) -> Result<(Vec<Taken>, Held), Refusal> {
         let auto_create = self.queue.waits_for_queues(&receive, TIMEOUT).await?;
         let call = ReceiveCall { receive, id: None, repeat: false, wait, auto_create };
-        let received =
-            auto_ack::receive(handle, share, call).await.map_err(|error| auto_ack::refusal(handle, share, error))?;
-        Ok(received.deliveries.into_iter().map(message::taken).collect())
+        receiving::receive((&self.queue.handle, share), call, deadline, |found| {
+            with_size(found.deliveries.into_iter().map(message::taken).collect())
+        })
+        .await
     }
 
     /// Takes all messages that wait now, for good. Returns how many.
@@ -278,6 +293,7 @@ impl Work {
                 max,
                 share: Share::default(),
                 wait: Duration::ZERO,
+                deadline: None,
                 auto_ack: true,
                 lease_ms: 0,
                 worker,

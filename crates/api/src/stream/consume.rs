@@ -20,11 +20,11 @@ use v1::consume_response::Part;
 
 use super::stamps::Stamps;
 use super::{CALL_TIMEOUT, Closing, Ending, Name, Outgoing, name};
-use crate::auto_ack;
 use crate::call;
 use crate::convert::{message, receive, settle};
 use crate::leases::OnTheWay;
 use crate::queue::{QueueApi, each};
+use crate::receiving;
 use crate::refused;
 use crate::status::{FieldError, Refusal};
 use crate::transport::{InProgress, Outbox, Requests, Share, memory_with};
@@ -201,7 +201,7 @@ impl Consuming {
                     api.waits_for_queues(&receive, CALL_TIMEOUT).await.unwrap_or(api.settings.auto_create);
                 let (poll, begun) = (share.long_poll(WAIT), api.handle.now());
                 let call = ReceiveCall { receive, id: None, repeat: false, wait: poll.wait(), auto_create };
-                let result = match auto_ack::receive(&api.handle, &share, call).await {
+                let result = match receiving::attempt(&api.handle, &share, call, poll.wait()).await {
                     Ok(found) if poll.is_refused(&found.deliveries) => Err(CallError::Overloaded { queued_bytes: 0 }),
                     result => result,
                 };
@@ -220,13 +220,13 @@ impl Consuming {
                 if deliveries.is_empty() {
                     return None;
                 }
-                let skipped = self.api.handle.skipped();
+                let (skipped, leases) = (self.api.handle.skipped(), receiving::leases(&deliveries));
                 let part = v1::Deliveries {
                     deliveries: deliveries.into_iter().map(|delivery| message::delivery(delivery, skipped)).collect(),
                     position: reply.map(|reply| call::position(&reply, origin)),
                     stamp: self.stamps.at(begun + waited),
                 };
-                let held = self.api.hold(&self.share, part.encoded_len(), &part.deliveries);
+                let held = receiving::hold(&self.api.handle, &self.share, part.encoded_len(), leases);
                 let Some(held) = held else {
                     self.credits += used;
                     self.pause = Some(Box::pin(sleep(PAUSE)));

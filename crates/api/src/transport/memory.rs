@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use ticketrail_core::limits;
-use ticketrail_node::call::Requester;
+use ticketrail_node::call::{ROOM_GRACE, Requester};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tonic::{Request, Response, Status};
@@ -295,9 +295,19 @@ impl Share {
         Ok(self.0.large.clone().acquire_many_owned(permits).await.ok())
     }
 
-    /// Refuses a call that may have a large answer while the client has too many unread answers.
-    pub(crate) fn check(&self) -> Result<(), Refusal> {
-        if self.has_room() { Ok(()) } else { Err(Refusal::unread_answers()) }
+    /// Lets a call that may have a large answer wait a little while the client has too many unread answers, and then refuses it.
+    pub(crate) async fn check(&self, timeout: Duration) -> Result<(), Refusal> {
+        self.wait_for(Self::has_room, ROOM_GRACE.min(timeout / 2)).await
+    }
+
+    /// Waits for this kind of `room`, for at most so long. Meanwhile the call counts as a long poll.
+    pub(crate) async fn wait_for(&self, room: fn(&Self) -> bool, longest: Duration) -> Result<(), Refusal> {
+        if room(self) {
+            return Ok(());
+        }
+        let _place = self.receive().ok_or_else(Refusal::unread_answers)?;
+        // Boxed, because few calls get here.
+        Box::pin(tokio::time::timeout(longest, self.until(room))).await.map_err(|_| Refusal::unread_answers())
     }
 
     /// An answer that counts until it is sent.
@@ -315,6 +325,18 @@ impl Share {
         own <= limits::SMALL_ANSWER_BYTES || (own < limits::UNSENT_BYTES && has_place)
     }
 
+    /// Whether an answer of any size may start.
+    pub(crate) fn has_room_for_large(&self) -> bool {
+        self.has_room() && self.allows_large_answer()
+    }
+
+    /// Whether an answer may start whose size is unknown, and which cannot be undone. A client that has read everything gets one even if
+    /// a few others have used up the node's limit.
+    pub(crate) fn has_room_for_acked(&self) -> bool {
+        let (all, has_read) = (&self.0.all, self.1.unsent.load(Ordering::Relaxed) <= limits::SMALL_ANSWER_BYTES);
+        self.has_room_for_large() || (has_read && all.unsent_bytes() < 3 * all.buffers().unsent().of_all)
+    }
+
     /// Whether the next answer may be large. Connections are cheap, so one large answer for each would have no bound.
     fn allows_large_answer(&self) -> bool {
         let (all, most) = (&self.0.all, self.0.all.buffers().unsent());
@@ -329,9 +351,13 @@ impl Share {
 
     /// Waits until another answer may start.
     pub(crate) async fn room(&self) {
+        self.until(Self::has_room).await;
+    }
+
+    async fn until(&self, room: fn(&Self) -> bool) {
         loop {
             let sent = self.0.room.notified();
-            if self.has_room() {
+            if room(self) {
                 return;
             }
             // An answer on another connection may make room too, and that does not wake this one.

@@ -7,10 +7,16 @@ use std::time::Duration;
 /// How often a room that is full is checked again. Any reply to its client or to another may free it, so nothing announces that.
 pub(crate) const ROOM_EVERY: Duration = Duration::from_millis(20);
 
+/// The longest that a call waits for room beyond its own wait. A client that reads its replies makes some in that time.
+pub const ROOM_GRACE: Duration = Duration::from_secs(5);
+
 /// The room for the reply to one receive. Its methods must not block.
 pub trait ReplyRoom: Debug + Send + Sync {
     /// Whether the caller has too many unread replies for another.
     fn is_full(&self) -> bool;
+
+    /// How long after its arrival the receive still waits for room.
+    fn patience(&self) -> Duration;
 
     /// Counts the reply until this is dropped. The node calls it as soon as it has the reply, also if nothing polls the receive then.
     fn fill(&self, bytes: usize);
@@ -34,6 +40,10 @@ impl TestRoom {
 impl ReplyRoom for TestRoom {
     fn is_full(&self) -> bool {
         *self.0.lock() == 0
+    }
+
+    fn patience(&self) -> Duration {
+        ROOM_GRACE
     }
 
     fn fill(&self, bytes: usize) {

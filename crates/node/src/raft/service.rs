@@ -101,7 +101,7 @@ impl<R: Runtime> Service<R> {
         let own = self.raft.metrics().borrow_watched().last_log_index;
         if own > last.map(|last| last.index) {
             let heartbeat = AppendEntriesRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: last };
-            // If the log differs or the term is over, this commits nothing, and the snapshot takes its usual course.
+            // If the log differs or the term is over, openraft accepts no entry by it, and the snapshot takes its usual course.
             self.enter(self.raft.append_entries(heartbeat)).await.map_err(|error| stopped::<R>(&error))?;
         }
         Ok(())

@@ -50,10 +50,6 @@ enum Round {
 /// The least time that a receive gets to find the leader and a session, however short its wait.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How much longer than its wait a receive waits for room. A client that reads its replies makes some in that time. The rest of [`GRACE`]
-/// is for the log.
-const ROOM_GRACE: Duration = Duration::from_secs(5);
-
 /// A receive, over all its attempts.
 pub(crate) struct LongPoll {
     call: ReceiveCall,
@@ -168,7 +164,7 @@ impl Shared {
         receiving: &mut LongPoll,
         deadline: Instant,
     ) -> Attempt<Deliveries> {
-        if let Err(error) = self.until_room(receiving, deadline).await {
+        if let Err(error) = self.until_room(receiving).await {
             return Attempt::Failed(error);
         }
         let now = self.config.clock.now();
@@ -187,13 +183,15 @@ impl Shared {
                 Request { id, ..Request::anonymous(command) }
             }
         };
+        let reply_room = receiving.room.clone().map(|room| (receiving.begun + room.patience(), room));
+        let waits_until = reply_room.as_ref().map_or(deadline, |(by, _)| deadline.max(*by));
         let bound = ForwardLimits {
             leader,
             seen: route.seen(),
             line_by: deadline.max(now + PATIENCE),
             // The leader waits up to `GRACE` for a receive that it has proposed. `PATIENCE` is for its answer to travel here.
-            answer_by: deadline.max(self.config.clock.now()) + GRACE + PATIENCE,
-            reply_room: receiving.room.clone(),
+            answer_by: waits_until.max(self.config.clock.now()) + GRACE + PATIENCE,
+            reply_room: reply_room.map(|(by, room)| (room, by)),
         };
         let before = self.config.clock.now().duration_since(receiving.begun);
         let polled = self.poll_at(bound, &request, receiving.repeat, (deadline, receiving.call.auto_create)).await;
@@ -307,7 +305,7 @@ impl Shared {
                     // Others may have its messages.
                     self.waiting_receives.look_again(queues.into_iter().collect());
                     receiving.slot.take_if(|_| !receiving.repeat);
-                    if let Err(error) = self.until_room(receiving, deadline).await {
+                    if let Err(error) = self.until_room(receiving).await {
                         return Attempt::Failed(error);
                     }
                 }
@@ -323,12 +321,12 @@ impl Shared {
     }
 
     /// Waits until the caller has room for the reply.
-    async fn until_room(&self, receiving: &LongPoll, deadline: Instant) -> Result<(), CallError> {
-        while receiving.room.as_ref().is_some_and(|room| room.is_full()) {
+    async fn until_room(&self, receiving: &LongPoll) -> Result<(), CallError> {
+        while let Some(room) = receiving.room.as_ref().filter(|room| room.is_full()) {
             if self.is_draining() {
                 return Err(CallError::Unavailable(Unavailable::Draining));
             }
-            if self.config.clock.now() >= deadline + ROOM_GRACE {
+            if self.config.clock.now() >= receiving.begun + room.patience() {
                 return Err(CallError::Overloaded { queued_bytes: self.queue.bytes() });
             }
             sleep(ROOM_EVERY).await;

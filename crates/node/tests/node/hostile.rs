@@ -376,7 +376,10 @@ impl Garbage {
         let (request, repeat) = (self.bytes(), self.rng.bool());
         let what = match self.rng.u8(..6) {
             0 => Some(What::Propose(pb::Propose { request, repeat, timeout_ms: self.number() })),
-            1 => Some(What::Poll(pb::Poll { request, repeat, wait_ms: self.number(), auto_create: true })),
+            1 => {
+                let (wait_ms, room_ms) = (self.number(), Some(self.number()));
+                Some(What::Poll(pb::Poll { request, repeat, wait_ms, auto_create: true, room_ms }))
+            }
             2 => Some(What::ReadIndex(pb::ReadIndex {})),
             3 => Some(What::Cancel(pb::Cancel {})),
             4 => Some(What::Pause(pb::Pause { calls: vec![self.number()] })),

@@ -11,7 +11,7 @@ use prost::Message as _;
 use ticketrail_core::command::Receive;
 use ticketrail_core::limits;
 use ticketrail_core::query::Delivery;
-use ticketrail_node::call::ReceiveCall;
+use ticketrail_node::call::{Deliveries, ReceiveCall};
 use ticketrail_proto::kubemq::subscribe::{EventsStoreType as Start, SubscribeType};
 use ticketrail_proto::kubemq::{EventReceive, QueueMessage, QueueMessageAttributes, Subscribe};
 use ticketrail_proto::reason;
@@ -24,12 +24,12 @@ use super::presence::{self, Presence, Subscribers};
 use super::subscription::Subscription;
 use crate::call;
 use crate::kubemq::message;
-use crate::kubemq::work::{AGAIN, How, Lease, Taken, WAIT, Work, shortened};
+use crate::kubemq::work::{AGAIN, How, Lease, Taken, WAIT, Work, shortened, with_size};
 use crate::leases::OnTheWay;
-use crate::refused;
+use crate::receiving;
 use crate::status::Refusal;
 use crate::stream::{Closing, Outgoing};
-use crate::transport::{Outbox, Receiving, Share};
+use crate::transport::{Held, Outbox, Receiving, Share};
 
 /// The most events of one receive.
 const EVENTS: u32 = 100;
@@ -45,6 +45,8 @@ struct Listening {
     channel: Channel,
     /// Events that were received. The first one goes next.
     ready: VecDeque<Taken>,
+    /// Counts each of them as unsent.
+    held: VecDeque<Held>,
     /// Events that the transport has got. They are acked once it has sent them.
     given: Vec<Lease>,
     leases: OnTheWay,
@@ -105,6 +107,7 @@ pub(in crate::kubemq) async fn serve(
         receive,
         channel,
         ready: VecDeque::new(),
+        held: VecDeque::new(),
         given: Vec::new(),
         leases: leases.clone(),
         share,
@@ -172,9 +175,13 @@ impl Listening {
         // If the queue of a subscriber that listens is gone, its presence makes another one.
         let auto_create = !self.channel.is_stored;
         let call = ReceiveCall { receive: self.receive.clone(), id: None, repeat: false, wait: WAIT, auto_create };
-        let handle = &self.work.queue.handle;
-        match handle.receive(call).await.map_err(|error| refused::counted(handle, error)) {
-            Ok(received) => self.ready = received.deliveries.into_iter().map(|event| self.taken(event)).collect(),
+        let events =
+            |found: Deliveries| with_size(found.deliveries.into_iter().map(|event| self.taken(event)).collect());
+        match receiving::receive((&self.work.queue.handle, &self.share), call, None, events).await {
+            Ok((ready, _all)) => {
+                self.held = ready.iter().map(|event| self.share.hold_anyway(event.message.encoded_len())).collect();
+                self.ready = ready.into();
+            }
             Err(refusal) if passes(&refusal) => sleep(AGAIN).await,
             Err(refusal) => return Err(refusal),
         }
@@ -198,7 +205,9 @@ impl Listening {
     /// Gives an event to the transport.
     fn give(&mut self, Taken { lease, message, .. }: Taken) -> EventReceive {
         let event = event(&message.channel.clone(), message);
-        self.outbox.put(self.share.hold_anyway(event.encoded_len()));
+        if let Some(held) = self.held.pop_front() {
+            self.outbox.put(held);
+        }
         // An event that is not stored was acked as it was received.
         if !lease.token.is_empty() {
             self.leases.add([lease.token.clone()]);

@@ -28,6 +28,31 @@ fn many_connections_that_do_not_read_leave_room_for_small_answers_and_for_other_
     assert_eq!([max_bytes(1), max_bytes(2)], [[64 << 10, 9, 64 << 10], [0, 9, 1 << 20]]);
 }
 
+#[test]
+fn neither_many_connections_nor_many_addresses_get_acked_messages_without_end() {
+    let memory = Memory::default();
+    memory.observe(512 << 20, 0);
+    let take = |host: u8| {
+        let share = memory.share(Some([10, 0, 0, host].into()));
+        share.has_room_for_acked().then(|| share.hold_anyway(4 << 20))
+    };
+    let of_one: Vec<_> = (0..200).filter_map(|_| take(0)).collect();
+    assert_eq!(memory.unsent_bytes(), 48 << 20);
+    let of_others: Vec<_> = (1..200).filter_map(take).collect();
+    assert_eq!((of_one.len(), of_others.len(), memory.unsent_bytes()), (12, 24, 144 << 20));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_waits_for_a_client_that_reads_and_is_refused_otherwise() {
+    let (share, timeout) = (Share::default(), Duration::from_secs(10));
+    let held = share.hold(limits::UNSENT_BYTES).expect("room");
+    assert!(share.check(timeout).await.is_err());
+    let mut checking = Box::pin(share.check(timeout));
+    assert!(futures::poll!(&mut checking).is_pending());
+    drop(held);
+    assert!(checking.await.is_ok());
+}
+
 #[tokio::test]
 async fn room_is_told() {
     let share = Share::default();

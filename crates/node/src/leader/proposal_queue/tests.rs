@@ -370,7 +370,7 @@ fn replies_that_a_follower_has_not_fetched_hold_up_its_other_receives() {
         queue.push_own(vec![pending]);
         queue.take().pop().map(|pending| (pending, waiting))
     };
-    let [first, second] = [1, 2].map(|call| follower.of_poll(call));
+    let [first, second] = [1, 2].map(|call| follower.of_poll(call, std::time::Duration::ZERO));
     let content = Bytes::from(vec![7; 32 << 20]);
     let received = Received { taken: vec![Taken { content, ..Taken::default() }], ..Received::default() };
     let reply = Reply { answered: Some(Answered::Received(received)), ..Reply::default() };

@@ -231,8 +231,8 @@ pub(crate) struct ForwardLimits {
     pub(crate) line_by: Instant,
     /// Until when the caller waits for the answer.
     pub(crate) answer_by: Instant,
-    /// The client's room, for a poll with auto-ack.
-    pub(crate) reply_room: Option<room::Room>,
+    /// For a poll with auto-ack: the client's room, and until when the poll waits for some.
+    pub(crate) reply_room: Option<(room::Room, Instant)>,
 }
 
 impl ForwardLimits {
@@ -273,9 +273,11 @@ impl Shared {
     ) -> Attempt<Deliveries> {
         let leader = bound.leader;
         let (caller, request) = (Caller::of(request.id.as_ref()), wire::encode_request(request));
+        let room_by = bound.reply_room.as_ref().map(|(_, by)| *by);
         let outcome = self.exchange(bound, Kind::Poll, caller, request.len(), |now| {
             let wait_ms = millis(deadline.saturating_duration_since(now));
-            What::Poll(pb::Poll { request, repeat, wait_ms, auto_create })
+            let room_ms = room_by.map(|by| millis(by.saturating_duration_since(now)));
+            What::Poll(pb::Poll { request, repeat, wait_ms, auto_create, room_ms })
         });
         outcome.await.map(|outcome| wire::to_deliveries(leader, outcome))
     }
@@ -311,7 +313,7 @@ impl Shared {
             Err(attempt) => return attempt,
         };
         let now = self.config.clock.now();
-        let Some(mut asking) = line.ask(what(now), room, bound.reply_room.as_ref(), now) else {
+        let Some(mut asking) = line.ask(what(now), room, bound.reply_room.as_ref().map(|(room, _)| room), now) else {
             return Attempt::Elsewhere(None);
         };
         tokio::select! {

@@ -26,7 +26,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::room::FollowerRoom;
 use super::{sign_of_life, wire};
-use crate::call::room::Room;
+use crate::call::room::{ROOM_GRACE, Room};
 use crate::call::{CallError, Deliveries, Done, ReceiveCall};
 use crate::membership::ForwardReplies;
 use crate::peer::connections::MESSAGE_BYTES;
@@ -253,7 +253,10 @@ impl Answering {
             Some(What::Workers(asked)) => {
                 self.calls.start(call, async move { wire::of_workers(shared.workers_for(asked)) });
             }
-            Some(What::Poll(poll)) => self.calls.start(call, poll_for(shared, poll, self.room.of_poll(call))),
+            Some(What::Poll(poll)) => {
+                let room = self.room.of_poll(call, patience_of(&poll));
+                self.calls.start(call, poll_for(shared, poll, room));
+            }
             Some(What::ReadIndex(_)) => self.calls.start(call, async move {
                 let deadline = shared.config.clock.now() + READ;
                 let attempt = match not_here(&shared) {
@@ -307,6 +310,11 @@ async fn propose_for(shared: &Arc<Shared>, propose: pb::Propose) -> Attempt<Done
 
 const NO_COMMAND: &str = "expected a command, but there is none";
 
+fn patience_of(poll: &pb::Poll) -> Duration {
+    let longest = Duration::from_millis(poll.wait_ms.min(limits::WAIT_MAX_MS)) + ROOM_GRACE;
+    poll.room_ms.map_or(longest, |ms| longest.min(Duration::from_millis(ms)))
+}
+
 async fn poll_for(shared: Arc<Shared>, poll: pb::Poll, room: Room) -> Outcome {
     let attempt = receive_for(&shared, poll, room).await;
     let tokens = match &attempt {
@@ -331,7 +339,7 @@ async fn receive_for(shared: &Arc<Shared>, poll: pb::Poll, room: Room) -> Attemp
     if let Some(refused) = not_here(shared) {
         return refused;
     }
-    let pb::Poll { request, repeat, wait_ms, auto_create } = poll;
+    let pb::Poll { request, repeat, wait_ms, auto_create, room_ms: _ } = poll;
     let request = match wire::decode_request(request) {
         Ok(request) => request,
         Err(reason) => return Attempt::Rejected(invalid("request", reason)),

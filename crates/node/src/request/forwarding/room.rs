@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -22,8 +23,8 @@ pub(crate) struct FollowerRoom {
 
 impl FollowerRoom {
     /// The room for the poll with this number.
-    pub(crate) fn of_poll(self: &Arc<Self>, call: u64) -> Room {
-        Arc::new(PollRoom { follower: self.clone(), call, bytes: AtomicUsize::new(0) })
+    pub(crate) fn of_poll(self: &Arc<Self>, call: u64, patience: Duration) -> Room {
+        Arc::new(PollRoom { follower: self.clone(), call, patience, bytes: AtomicUsize::new(0) })
     }
 
     /// Pauses these polls, and resumes all others.
@@ -40,12 +41,17 @@ impl FollowerRoom {
 struct PollRoom {
     follower: Arc<FollowerRoom>,
     call: u64,
+    patience: Duration,
     bytes: AtomicUsize,
 }
 
 impl ReplyRoom for PollRoom {
     fn is_full(&self) -> bool {
         self.follower.unsent_bytes() >= FOLLOWER_BYTES || self.follower.paused.lock().contains(&self.call)
+    }
+
+    fn patience(&self) -> Duration {
+        self.patience
     }
 
     fn fill(&self, bytes: usize) {
