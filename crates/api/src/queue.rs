@@ -239,27 +239,24 @@ impl QueueService for QueueApi {
         let auto_create = self.waits_for_queues(&receive, timeout).await?;
         let poll = share.long_poll(wait);
         let call = ReceiveCall { receive, id, repeat, wait: poll.wait(), auto_create };
-        let receiving = receiving::receive((&self.handle, &share), call, deadline, |found| {
-            let (Deliveries { deliveries, reply, origin, waited }, skipped) = (found, self.handle.skipped());
-            let response = v1::ReceiveResponse {
-                deliveries: deliveries.into_iter().map(|delivery| message::delivery(delivery, skipped)).collect(),
-                position: reply.map(|reply| call::position(&reply, origin)),
-                origin: Some(call::origin(origin)),
-                waited: Some(field::duration(waited)),
-            };
-            let bytes = response.encoded_len();
-            (response, bytes)
-        });
+        let receiving = receiving::receive(&self.handle, &share, call, deadline);
         let late = |_| Err(refused::counted(&self.handle, CallError::Unknown));
-        let (response, held) = match deadline {
+        let Deliveries { deliveries, reply, origin, waited } = match deadline {
             // If the deadline passes, the future is dropped, and the messages that it has leased are released.
             Some(deadline) => tokio::time::timeout(deadline, receiving).await.unwrap_or_else(late),
             None => receiving.await,
         }?;
-        if poll.is_refused(&response.deliveries) {
+        if poll.is_refused(&deliveries) {
             return Err(Refusal::too_many_receives().into());
         }
-        let leases = OnTheWay::new(self.handle.clone());
+        let skipped = self.handle.skipped();
+        let response = v1::ReceiveResponse {
+            deliveries: deliveries.into_iter().map(|delivery| message::delivery(delivery, skipped)).collect(),
+            position: reply.map(|reply| call::position(&reply, origin)),
+            origin: Some(call::origin(origin)),
+            waited: Some(field::duration(waited)),
+        };
+        let (held, leases) = (share.hold_anyway(response.encoded_len()), OnTheWay::new(self.handle.clone()));
         if !has_id {
             leases.add(response.deliveries.iter().map(|delivery| delivery.lease_token.clone()));
         }

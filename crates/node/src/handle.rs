@@ -112,7 +112,7 @@ impl Handle {
         Self { observer, ..self }
     }
 
-    /// The same handle, for one receive. If it acks at once, it is proposed only while `room` is not full. If it is still full when its
+    /// The same handle, for one receive. It waits while its reply does not fit into `room`. When the room's
     /// patience ends, it fails with [`CallError::Overloaded`].
     pub fn replying_into(self, room: Arc<dyn ReplyRoom>) -> Self {
         Self { room: Some(room), ..self }

@@ -21,7 +21,7 @@ use crate::convert::field;
 use crate::queue::QueueApi;
 use crate::receiving;
 use crate::status::{self, Refusal};
-use crate::transport::{Held, Share};
+use crate::transport::Share;
 
 /// How long a settlement may take, elections included.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -62,12 +62,6 @@ pub(super) struct Taken {
     pub(super) lease: Lease,
     pub(super) remaining_ms: u64,
     pub(super) message: QueueMessage,
-}
-
-/// Messages, and their bytes in an answer.
-pub(super) fn with_size(taken: Vec<Taken>) -> (Vec<Taken>, usize) {
-    let bytes = taken.iter().map(|taken| taken.message.encoded_len()).sum();
-    (taken, bytes)
 }
 
 /// A leased message.
@@ -246,13 +240,14 @@ impl Work {
             let (left, deadline) = (wait.saturating_sub(spent), deadline.map(|all| all.saturating_sub(spent)));
             match self.receive(&share, receive.clone(), left.min(WAIT), deadline).await {
                 // These were leased in place of an ack at once.
-                Ok((taken, _held)) if auto_ack && !receive.auto_ack && !taken.is_empty() => {
+                Ok(taken) if auto_ack && !receive.auto_ack && !taken.is_empty() => {
+                    let _held = share.hold_anyway(taken.iter().map(|taken| taken.message.encoded_len()).sum());
                     let leases: Vec<Lease> = taken.iter().map(|taken| taken.lease.clone()).collect();
                     self.settle(&leases, &How::Ack).await?;
                     let done = |taken: Taken| Taken { lease: Lease { token: Bytes::new(), ..taken.lease }, ..taken };
                     return Ok(taken.into_iter().map(done).collect());
                 }
-                Ok((taken, _)) if !taken.is_empty() || left <= WAIT => return Ok(taken),
+                Ok(taken) if !taken.is_empty() || left <= WAIT => return Ok(taken),
                 Ok(_) => {}
                 Err(refusal) if refusal.code == Code::Unavailable && left > AGAIN => sleep(AGAIN).await,
                 Err(refusal) if refusal.is_for_unread() && self.queue.handle.now() < begun + wait => sleep(AGAIN).await,
@@ -269,13 +264,11 @@ impl Work {
         receive: Receive,
         wait: Duration,
         deadline: Option<Duration>,
-    ) -> Result<(Vec<Taken>, Held), Refusal> {
+    ) -> Result<Vec<Taken>, Refusal> {
         let auto_create = self.queue.waits_for_queues(&receive, TIMEOUT).await?;
         let call = ReceiveCall { receive, id: None, repeat: false, wait, auto_create };
-        receiving::receive((&self.queue.handle, share), call, deadline, |found| {
-            with_size(found.deliveries.into_iter().map(message::taken).collect())
-        })
-        .await
+        let received = receiving::receive(&self.queue.handle, share, call, deadline).await?;
+        Ok(received.deliveries.into_iter().map(message::taken).collect())
     }
 
     /// Takes all messages that wait now, for good. Returns how many.

@@ -11,7 +11,7 @@ use futures::stream::{FuturesUnordered, unfold};
 use prost::Message as _;
 use ticketrail_core::command::{Commit, Receive};
 use ticketrail_core::limits;
-use ticketrail_node::call::{CallError, Deliveries, ReceiveCall, Unavailable};
+use ticketrail_node::call::{CallError, Deliveries, ROOM_GRACE, ReceiveCall, Unavailable};
 use ticketrail_proto::v1;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep};
@@ -201,7 +201,7 @@ impl Consuming {
                     api.waits_for_queues(&receive, CALL_TIMEOUT).await.unwrap_or(api.settings.auto_create);
                 let (poll, begun) = (share.long_poll(WAIT), api.handle.now());
                 let call = ReceiveCall { receive, id: None, repeat: false, wait: poll.wait(), auto_create };
-                let result = match receiving::attempt(&api.handle, &share, call, poll.wait()).await {
+                let result = match receiving::with_patience(&api.handle, &share, call, poll.wait() + ROOM_GRACE).await {
                     Ok(found) if poll.is_refused(&found.deliveries) => Err(CallError::Overloaded { queued_bytes: 0 }),
                     result => result,
                 };
@@ -220,19 +220,13 @@ impl Consuming {
                 if deliveries.is_empty() {
                     return None;
                 }
-                let (skipped, leases) = (self.api.handle.skipped(), receiving::leases(&deliveries));
+                let skipped = self.api.handle.skipped();
                 let part = v1::Deliveries {
                     deliveries: deliveries.into_iter().map(|delivery| message::delivery(delivery, skipped)).collect(),
                     position: reply.map(|reply| call::position(&reply, origin)),
                     stamp: self.stamps.at(begun + waited),
                 };
-                let held = receiving::hold(&self.api.handle, &self.share, part.encoded_len(), leases);
-                let Some(held) = held else {
-                    self.credits += used;
-                    self.pause = Some(Box::pin(sleep(PAUSE)));
-                    return None;
-                };
-                self.outbox.put(held);
+                self.outbox.put(self.share.hold_anyway(part.encoded_len()));
                 self.leases.add(part.deliveries.iter().map(|delivery| delivery.lease_token.clone()));
                 return Some(Part::Deliveries(part));
             }

@@ -297,17 +297,17 @@ impl Share {
 
     /// Lets a call that may have a large answer wait a little while the client has too many unread answers, and then refuses it.
     pub(crate) async fn check(&self, timeout: Duration) -> Result<(), Refusal> {
-        self.wait_for(Self::has_room, ROOM_GRACE.min(timeout / 2)).await
+        self.wait_for_room(ROOM_GRACE.min(timeout / 2)).await
     }
 
-    /// Waits for this kind of `room`, for at most so long. Meanwhile the call counts as a long poll.
-    pub(crate) async fn wait_for(&self, room: fn(&Self) -> bool, longest: Duration) -> Result<(), Refusal> {
-        if room(self) {
+    /// Waits for room, for at most so long. Meanwhile the call counts as a long poll.
+    pub(crate) async fn wait_for_room(&self, longest: Duration) -> Result<(), Refusal> {
+        if self.has_room() {
             return Ok(());
         }
         let _place = self.receive().ok_or_else(Refusal::unread_answers)?;
         // Boxed, because few calls get here.
-        Box::pin(tokio::time::timeout(longest, self.until(room))).await.map_err(|_| Refusal::unread_answers())
+        Box::pin(tokio::time::timeout(longest, self.room())).await.map_err(|_| Refusal::unread_answers())
     }
 
     /// An answer that counts until it is sent.
@@ -325,22 +325,19 @@ impl Share {
         own <= limits::SMALL_ANSWER_BYTES || (own < limits::UNSENT_BYTES && has_place)
     }
 
-    /// Whether an answer of any size may start.
-    pub(crate) fn has_room_for_large(&self) -> bool {
-        self.has_room() && self.allows_large_answer()
+    /// Whether an answer of this size may start.
+    pub(crate) fn fits(&self, bytes: usize) -> bool {
+        self.has_room() && (bytes <= limits::SMALL_ANSWER_BYTES || self.allows_large_answer())
     }
 
-    /// Whether an answer may start whose size is unknown, and which cannot be undone. A client that has read everything gets one even if
-    /// a few others have used up the node's limit.
-    pub(crate) fn has_room_for_acked(&self) -> bool {
-        let (all, has_read) = (&self.0.all, self.1.unsent.load(Ordering::Relaxed) <= limits::SMALL_ANSWER_BYTES);
-        self.has_room_for_large() || (has_read && all.unsent_bytes() < 3 * all.buffers().unsent().of_all)
-    }
-
-    /// Whether the next answer may be large. Connections are cheap, so one large answer for each would have no bound.
+    /// Whether the next answer may be large. Connections are cheap, so one large answer for each would have no bound. A client that has
+    /// read everything gets one even if a few others have used up the node's limit.
     fn allows_large_answer(&self) -> bool {
-        let (all, most) = (&self.0.all, self.0.all.buffers().unsent());
-        self.1.unsent.load(Ordering::Relaxed) < most.of_requester / 2 * 3 && all.unsent_bytes() < most.of_all / 2 * 3
+        let (all, most) = (self.0.all.unsent_bytes(), self.0.all.buffers().unsent());
+        match self.1.unsent.load(Ordering::Relaxed) {
+            0..=limits::SMALL_ANSWER_BYTES => all < most.of_all * 3,
+            own => own < most.of_requester / 2 * 3 && all < most.of_all / 2 * 3,
+        }
     }
 
     /// The `max_bytes` for a receive that has `asked` for so many. 0 stands for the default in both.
@@ -351,13 +348,9 @@ impl Share {
 
     /// Waits until another answer may start.
     pub(crate) async fn room(&self) {
-        self.until(Self::has_room).await;
-    }
-
-    async fn until(&self, room: fn(&Self) -> bool) {
         loop {
             let sent = self.0.room.notified();
-            if room(self) {
+            if self.has_room() {
                 return;
             }
             // An answer on another connection may make room too, and that does not wake this one.
@@ -367,8 +360,7 @@ impl Share {
 
     /// Counts an answer of this size until it is sent. `None`: there is no room for it.
     pub(crate) fn hold(&self, bytes: usize) -> Option<Held> {
-        (self.has_room() && (bytes <= limits::SMALL_ANSWER_BYTES || self.allows_large_answer()))
-            .then(|| self.hold_anyway(bytes))
+        self.fits(bytes).then(|| self.hold_anyway(bytes))
     }
 
     /// The same for an answer that cannot be undone, so it ignores the limit.

@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use parking_lot::Mutex;
 use prost::Message as _;
 use ticketrail_core::admission::{Cost, only_produces};
-use ticketrail_core::command::Command;
+use ticketrail_core::command::{Command, Receive};
 use ticketrail_core::{Rejection, Reply, Request, limits};
 use tokio::sync::{Notify, oneshot};
 
 use self::fair_queue::{CALLER_IN_FLIGHT_BYTES, Class, FairQueue};
 use crate::call::Unavailable;
-use crate::call::room::Room;
+use crate::call::room::{Room, needed_for};
 use crate::call::sessions::Slot;
 use crate::leader::in_flight::Reservation;
 
@@ -165,7 +165,12 @@ impl PendingRequest {
 
     /// Whether it is to be proposed. If its caller has no room for the reply, this withdraws it.
     fn is_wanted(&self) -> bool {
-        let lacks_room = || self.room.as_ref().is_some_and(|room| room.is_full());
+        let lacks_room = || {
+            self.room
+                .as_ref()
+                .zip(receive_of(&self.request))
+                .is_some_and(|(room, receive)| !room.fits(needed_for(receive)))
+        };
         self.own || !(self.reply.is_closed() || (lacks_room() && self.cancel_state.withdraw()))
     }
 
@@ -173,11 +178,17 @@ impl PendingRequest {
     pub(crate) fn resolve(self, resolution: RequestOutcome) -> Result<(), RequestOutcome> {
         drop(self.reservation);
         drop(self.slot);
-        if let (Some(room), RequestOutcome::Replied { reply, .. }) = (self.room, &resolution) {
+        if let (Some(room), RequestOutcome::Replied { reply, .. }) = (self.room, &resolution)
+            && receive_of(&self.request).is_some_and(|receive| receive.auto_ack)
+        {
             room.fill(reply.encoded_len());
         }
         self.reply.send(resolution)
     }
+}
+
+fn receive_of(request: &Request) -> Option<&Receive> {
+    if let Some(Command::Receive(receive)) = &request.command { Some(receive) } else { None }
 }
 
 /// The most bytes that the receives of one entry may ack and return at once. `apply` holds them all in memory.

@@ -2,7 +2,7 @@
 //!
 //! - `follower`: opens the stream, sends calls on it, and reads the answers.
 //! - `leader`: carries out the calls that followers send.
-//! - `room`: keeps the leader from acking messages for a client that cannot take them.
+//! - `room`: keeps the leader from sending messages to a client that cannot take them.
 //! - `wire`: converts between the messages on the stream and the types of this crate.
 
 pub(crate) mod follower;

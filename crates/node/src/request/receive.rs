@@ -1,5 +1,7 @@
 //! A long poll, from its arrival to the messages that it returns.
 
+mod leased;
+
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -8,12 +10,12 @@ use prost::Message as _;
 use ticketrail_core::admission::strip_name;
 use ticketrail_core::command::{Content, Receive};
 use ticketrail_core::query::{Delivery, dead_letter_info};
-use ticketrail_core::reply::{Answered, Handle, Received, Taken};
+use ticketrail_core::reply::{Answered, Received, Taken};
 use ticketrail_core::{Command, Fault, Rejection, Reply, Request, RequestId, Timestamp, limits};
 use tokio::time::{sleep, timeout_at};
 
 use crate::call::caller::Source;
-use crate::call::room::{ROOM_EVERY, Room};
+use crate::call::room::{ROOM_EVERY, Room, needed_for};
 use crate::call::sessions::{Slot, is_spoiled};
 use crate::call::{CallError, Deliveries, ReceiveCall, Unavailable};
 use crate::leader::batching::handles_of;
@@ -22,7 +24,6 @@ use crate::leader::proposal_queue::{ReplyReceiver, RequestOutcome, reply_channel
 use crate::leader::waiting_receives::{ReceiveId, TURN, Ticket, WaitingReceive};
 use crate::request::attempt::{Attempt, Route, Target};
 use crate::request::forwarding::follower::ForwardLimits;
-use crate::request::read::FEW;
 use crate::request::shared::Shared;
 use crate::system::clock::Instant;
 
@@ -72,9 +73,9 @@ impl LongPoll {
         Self { repeat: call.repeat, call, source: Source::default(), room: None, slot: None, arrival: None, begun }
     }
 
-    /// The same receive. If it acks at once, it is proposed only while there is `room`.
+    /// The same receive, which waits for `room` for its reply.
     pub(crate) fn within(self, room: Option<Room>) -> Self {
-        Self { room: room.filter(|_| self.call.receive.auto_ack), ..self }
+        Self { room, ..self }
     }
 
     /// Repeats a receive whose request id is from a session of this node.
@@ -290,7 +291,7 @@ impl Shared {
             match round {
                 Round::Granted(reply, received, term) => {
                     let waited = proposed_at.get().map(|at| at.duration_since(receiving.begun)).unwrap_or_default();
-                    return self.deliver_leased(reply, id, received, (term, waited)).await;
+                    return self.deliver_leased(receiving, reply, received, (term, waited)).await;
                 }
                 Round::Taken(reply, taken, term) => return self.deliver_acked(reply, taken, term),
                 Round::Again => {
@@ -320,13 +321,18 @@ impl Shared {
         }
     }
 
-    /// Waits until the caller has room for the reply.
+    /// Waits until the caller has room enough for the receive to be proposed.
     async fn until_room(&self, receiving: &LongPoll) -> Result<(), CallError> {
-        while let Some(room) = receiving.room.as_ref().filter(|room| room.is_full()) {
+        let Some(room) = &receiving.room else { return Ok(()) };
+        self.until_fits(room, needed_for(&receiving.call.receive), receiving.begun + room.patience()).await
+    }
+
+    async fn until_fits(&self, room: &Room, bytes: usize, by: Instant) -> Result<(), CallError> {
+        while !room.fits(bytes) {
             if self.is_draining() {
                 return Err(CallError::Unavailable(Unavailable::Draining));
             }
-            if self.config.clock.now() >= receiving.begun + room.patience() {
+            if self.config.clock.now() >= by {
                 return Err(CallError::Overloaded { queued_bytes: self.queue.bytes() });
             }
             sleep(ROOM_EVERY).await;
@@ -417,30 +423,6 @@ impl Shared {
             Err(fault) => Attempt::Failed(self.fault(&fault)),
         }
     }
-
-    /// Makes the lease tokens, and reads large bodies. If the receiver disconnects meanwhile, its leases are released.
-    async fn deliver_leased(
-        &self,
-        reply: Reply,
-        id: Option<RequestId>,
-        received: Received,
-        (term, waited): (u64, Duration),
-    ) -> Attempt<Deliveries> {
-        let unread = Unread { handles: received.handles.clone(), id, releases: self.releases.clone() };
-        let deliveries = if received.handles.len() <= FEW {
-            self.state.deliveries(received)
-        } else {
-            let state = self.state.clone();
-            self.config.work.run(move || state.deliveries(received)).await
-        };
-        match deliveries {
-            Ok(deliveries) => {
-                unread.handed_out();
-                Attempt::Done(Deliveries { deliveries, reply: Some(reply), origin: self.origin_of(term), waited })
-            }
-            Err(fault) => Attempt::Failed(self.fault(&fault)),
-        }
-    }
 }
 
 /// Takes the received messages out of a reply.
@@ -501,24 +483,5 @@ impl Drop for Receiver {
         if let Ok(resolution) = self.waiting.outcome.try_recv() {
             self.releases.release(self.id, handles_of(resolution));
         }
-    }
-}
-
-/// Leases that were granted, and whose messages are not yet returned. Dropping it releases them.
-struct Unread {
-    handles: Vec<Handle>,
-    id: Option<RequestId>,
-    releases: Arc<LeaseReleases>,
-}
-
-impl Unread {
-    fn handed_out(mut self) {
-        self.handles.clear();
-    }
-}
-
-impl Drop for Unread {
-    fn drop(&mut self) {
-        self.releases.release(self.id, std::mem::take(&mut self.handles));
     }
 }

@@ -255,3 +255,32 @@ async fn what_is_not_served_says_so() {
     assert!(refused.code() == Code::Unimplemented && refused.message().contains("queue"), "{refused}");
     server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn polls_whose_answers_are_not_read_leave_the_messages_to_others() {
+    use ticketrail_proto::v1;
+    let server = Server::start().await;
+    let (mut reader, mut greedy) = (server.queues().await, client(&server).await);
+    let body = "x".repeat(1 << 20);
+    for _ in 0..120 {
+        crate::harness::send(&mut reader, "orders", &[&body]).await;
+    }
+    let pause = v1::PauseQueueRequest { queue: "orders".into(), ..Default::default() };
+    server.admin().await.pause_queue(pause).await.expect("a pause");
+    let mut streams = Vec::new();
+    for _ in 0..40 {
+        let stream = Stream::open(&mut greedy).await;
+        stream.ask(get("orders", Duration::from_secs(60))).await;
+        streams.push(stream);
+    }
+    parked(&server, 40).await;
+    let resume = v1::ResumeQueueRequest { queue: "orders".into(), ..Default::default() };
+    server.admin().await.resume_queue(resume).await.expect("a resume");
+    // The polls ask for all 120, but a connection may leave only 64 MiB unread.
+    for left in 0..30 {
+        let taken = take(&mut reader, "orders", 1).await;
+        assert_eq!(taken.len(), 1, "expected 30 of 120 messages to be left, but there were {left}");
+    }
+    drop(streams);
+    server.stop().await;
+}

@@ -11,7 +11,7 @@ use prost::Message as _;
 use ticketrail_core::command::Receive;
 use ticketrail_core::limits;
 use ticketrail_core::query::Delivery;
-use ticketrail_node::call::{Deliveries, ReceiveCall};
+use ticketrail_node::call::ReceiveCall;
 use ticketrail_proto::kubemq::subscribe::{EventsStoreType as Start, SubscribeType};
 use ticketrail_proto::kubemq::{EventReceive, QueueMessage, QueueMessageAttributes, Subscribe};
 use ticketrail_proto::reason;
@@ -24,7 +24,7 @@ use super::presence::{self, Presence, Subscribers};
 use super::subscription::Subscription;
 use crate::call;
 use crate::kubemq::message;
-use crate::kubemq::work::{AGAIN, How, Lease, Taken, WAIT, Work, shortened, with_size};
+use crate::kubemq::work::{AGAIN, How, Lease, Taken, WAIT, Work, shortened};
 use crate::leases::OnTheWay;
 use crate::receiving;
 use crate::status::Refusal;
@@ -175,12 +175,11 @@ impl Listening {
         // If the queue of a subscriber that listens is gone, its presence makes another one.
         let auto_create = !self.channel.is_stored;
         let call = ReceiveCall { receive: self.receive.clone(), id: None, repeat: false, wait: WAIT, auto_create };
-        let events =
-            |found: Deliveries| with_size(found.deliveries.into_iter().map(|event| self.taken(event)).collect());
-        match receiving::receive((&self.work.queue.handle, &self.share), call, None, events).await {
-            Ok((ready, _all)) => {
-                self.held = ready.iter().map(|event| self.share.hold_anyway(event.message.encoded_len())).collect();
-                self.ready = ready.into();
+        match receiving::receive(&self.work.queue.handle, &self.share, call, None).await {
+            Ok(received) => {
+                self.ready = received.deliveries.into_iter().map(|event| self.taken(event)).collect();
+                self.held =
+                    self.ready.iter().map(|event| self.share.hold_anyway(event.message.encoded_len())).collect();
             }
             Err(refusal) if passes(&refusal) => sleep(AGAIN).await,
             Err(refusal) => return Err(refusal),

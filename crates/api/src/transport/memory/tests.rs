@@ -29,12 +29,12 @@ fn many_connections_that_do_not_read_leave_room_for_small_answers_and_for_other_
 }
 
 #[test]
-fn neither_many_connections_nor_many_addresses_get_acked_messages_without_end() {
+fn neither_many_connections_nor_many_addresses_get_large_answers_without_end() {
     let memory = Memory::default();
     memory.observe(512 << 20, 0);
     let take = |host: u8| {
         let share = memory.share(Some([10, 0, 0, host].into()));
-        share.has_room_for_acked().then(|| share.hold_anyway(4 << 20))
+        share.hold(4 << 20)
     };
     let of_one: Vec<_> = (0..200).filter_map(|_| take(0)).collect();
     assert_eq!(memory.unsent_bytes(), 48 << 20);

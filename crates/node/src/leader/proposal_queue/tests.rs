@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ticketrail_core::RequestId;
-use ticketrail_core::command::{Commit, Content, Enqueue, OpenSession, Receive, Settle};
+use ticketrail_core::command::{Commit, Content, Enqueue, OpenSession, Settle};
 use ticketrail_core::reply::{Answered, Received, Taken};
 
 use super::*;
@@ -354,7 +354,7 @@ fn an_entry_is_closed_by_what_its_receives_may_ack_at_once() {
 #[test]
 fn a_receive_without_room_is_withdrawn_unless_it_may_be_in_the_log() {
     let queue = ProposalQueue::new(usize::MAX);
-    let with = |has_room: bool| taking(1, Some(TestRoom::with(usize::from(has_room))));
+    let with = |has_room: bool| taking(1, Some(TestRoom::with(if has_room { usize::MAX } else { 0 })));
     let (all, waiting): (Vec<_>, Vec<_>) = [false, true, false].into_iter().map(with).unzip();
     assert!(all[2].cancel_state.take());
     queue.push_own(all);

@@ -231,7 +231,7 @@ pub(crate) struct ForwardLimits {
     pub(crate) line_by: Instant,
     /// Until when the caller waits for the answer.
     pub(crate) answer_by: Instant,
-    /// For a poll with auto-ack: the client's room, and until when the poll waits for some.
+    /// For a poll: the client's room, and until when the poll waits for some.
     pub(crate) reply_room: Option<(room::Room, Instant)>,
 }
 

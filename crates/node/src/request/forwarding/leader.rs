@@ -42,6 +42,8 @@ const CALLS: usize = 200_000;
 const READ: Duration = Duration::from_secs(5);
 /// Bytes that an answer may have in addition to its messages.
 const ENVELOPE: usize = 64 << 10;
+/// After so many bytes of answers, the requests that wait go first.
+const READ_AFTER: usize = 1 << 20;
 
 /// Serves followers.
 pub(crate) struct ForwardServer {
@@ -177,6 +179,8 @@ struct Answering {
     follower: Option<u64>,
     calls: Arc<Calls>,
     room: Arc<FollowerRoom>,
+    /// The bytes of answers since all requests were last read.
+    answered: usize,
     next_sign: Instant,
 }
 
@@ -189,14 +193,17 @@ impl Drop for Answering {
 impl Answering {
     fn new(shared: Arc<Shared>, requests: Streaming<ForwardRequest>) -> Self {
         let next_sign = shared.config.clock.now();
-        Self { shared, requests, follower: None, calls: Arc::default(), room: Arc::default(), next_sign }
+        Self { shared, requests, follower: None, calls: Arc::default(), room: Arc::default(), answered: 0, next_sign }
     }
 
     /// The next answer. `None`: the stream has ended.
     async fn next(&mut self) -> Option<Result<ForwardReply, Status>> {
         loop {
-            // Answers go first, but a steady flow of acked messages must not keep their pause from being read.
-            let urgent = if self.room.unsent_bytes() > 0 { self.requests.message().now_or_never() } else { None };
+            // Answers go first, but a steady flow of messages must not keep their pause from being read.
+            let urgent = if self.answered >= READ_AFTER { self.requests.message().now_or_never() } else { None };
+            if urgent.is_none() && self.answered >= READ_AFTER {
+                self.answered = 0;
+            }
             let busy = self.calls.count() > 0;
             let request = match urgent {
                 Some(request) => request,
@@ -218,6 +225,7 @@ impl Answering {
 
     fn answer(&mut self, call: u64, outcome: Option<Outcome>) -> ForwardReply {
         self.next_sign = self.shared.config.clock.now() + sign_of_life(&self.shared.config);
+        self.answered += outcome.as_ref().map_or(0, Outcome::encoded_len);
         let header = self.follower.and_then(|follower| self.shared.peers.header(follower));
         ForwardReply { header, call, outcome }
     }
@@ -241,7 +249,7 @@ impl Answering {
         let (call, shared) = (request.call, self.shared.clone());
         match request.what {
             Some(What::Cancel(_)) => self.calls.cancel(call),
-            Some(What::Pause(pause)) => self.room.pause(pause.calls),
+            Some(What::Pause(pause)) => self.room.pause(pause),
             Some(_) if self.calls.count() >= CALLS => {
                 let queued_bytes = shared.queue.bytes();
                 let full: Attempt<Done> = Attempt::Failed(CallError::Overloaded { queued_bytes });

@@ -1,24 +1,26 @@
-//! What a leader knows of a follower's room for acked messages.
+//! What a leader knows of a follower's room for messages.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use ticketrail_core::limits;
+use ticketrail_proto::raft as pb;
 
 use crate::call::room::{ReplyRoom, Room};
 
-/// The bytes of acked messages that may wait for one follower.
+/// The bytes of messages that may wait for one follower.
 const FOLLOWER_BYTES: usize = 32 << 20;
 
 /// The room of one stream of a follower.
 #[derive(Debug, Default)]
 pub(crate) struct FollowerRoom {
-    /// The bytes of acked messages that the stream has not passed on yet.
+    /// The bytes of messages that the stream has not passed on yet.
     unsent: AtomicUsize,
-    /// The polls whose clients have no room at the follower.
-    paused: Mutex<BTreeSet<u64>>,
+    /// The polls whose clients lack room at the follower, each with the most bytes that fit.
+    paused: Mutex<BTreeMap<u64, usize>>,
 }
 
 impl FollowerRoom {
@@ -28,12 +30,9 @@ impl FollowerRoom {
     }
 
     /// Pauses these polls, and resumes all others.
-    pub(super) fn pause(&self, calls: Vec<u64>) {
-        *self.paused.lock() = calls.into_iter().collect();
-    }
-
-    pub(super) fn unsent_bytes(&self) -> usize {
-        self.unsent.load(Ordering::Relaxed)
+    pub(super) fn pause(&self, pb::Pause { calls, small_only }: pb::Pause) {
+        let small_only = small_only.into_iter().map(|call| (call, limits::SMALL_ANSWER_BYTES));
+        *self.paused.lock() = small_only.chain(calls.into_iter().map(|call| (call, 0))).collect();
     }
 }
 
@@ -46,8 +45,10 @@ struct PollRoom {
 }
 
 impl ReplyRoom for PollRoom {
-    fn is_full(&self) -> bool {
-        self.follower.unsent_bytes() >= FOLLOWER_BYTES || self.follower.paused.lock().contains(&self.call)
+    fn fits(&self, bytes: usize) -> bool {
+        let FollowerRoom { unsent, paused } = &*self.follower;
+        unsent.load(Ordering::Relaxed) < FOLLOWER_BYTES
+            && paused.lock().get(&self.call).is_none_or(|most| bytes <= *most)
     }
 
     fn patience(&self) -> Duration {

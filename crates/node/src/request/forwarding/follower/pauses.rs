@@ -1,19 +1,22 @@
-//! Finds the forwarded auto-ack polls whose clients have no room at this follower, so that the leader can pause them.
+//! Finds the forwarded polls whose clients lack room at this follower, so that the leader can pause them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
+use ticketrail_proto::raft as pb;
+
 use crate::call::room::{ReplyRoom, Room};
 
-/// After so many bytes of acked messages, all rooms are checked.
+/// All rooms are checked after so many bytes of messages, and so many more for each room, since a check then takes longer.
 const CHECK_BYTES: usize = 1 << 20;
+const CHECK_BYTES_EACH: usize = 128;
 
-/// The auto-ack polls of one stream.
+/// The polls of one stream.
 #[derive(Default)]
 pub(super) struct Pauses {
     /// Weak, because a room counts its reply for as long as it lives.
     rooms: BTreeMap<u64, Weak<dyn ReplyRoom>>,
-    paused: Vec<u64>,
+    paused: pb::Pause,
     /// Whether `paused` has changed since it was last sent.
     is_unsent: bool,
     unchecked_bytes: usize,
@@ -30,16 +33,18 @@ impl Pauses {
         let bytes = bytes();
         room.fill(bytes);
         self.unchecked_bytes += bytes;
-        self.unchecked_bytes >= CHECK_BYTES && self.check()
+        self.unchecked_bytes >= CHECK_BYTES + CHECK_BYTES_EACH * self.rooms.len() && self.check()
     }
 
     /// Checks all rooms. Returns whether there is a change to send.
     pub(super) fn check(&mut self) -> bool {
-        let mut paused = Vec::new();
+        let mut paused = pb::Pause::default();
         self.rooms.retain(|call, room| {
-            let room = room.upgrade();
-            paused.extend(room.as_ref().filter(|room| room.is_full()).map(|_| *call));
-            room.is_some()
+            let Some(room) = room.upgrade() else { return false };
+            if !room.fits(usize::MAX) {
+                if room.fits(1) { &mut paused.small_only } else { &mut paused.calls }.push(*call);
+            }
+            true
         });
         self.is_unsent |= paused != self.paused;
         (self.paused, self.unchecked_bytes) = (paused, 0);
@@ -47,11 +52,11 @@ impl Pauses {
     }
 
     pub(super) fn any(&self) -> bool {
-        !self.paused.is_empty()
+        self.paused != pb::Pause::default()
     }
 
     /// The paused polls, if the leader does not know them yet.
-    pub(super) fn take_change(&mut self) -> Option<Vec<u64>> {
+    pub(super) fn take_change(&mut self) -> Option<pb::Pause> {
         std::mem::take(&mut self.is_unsent).then(|| self.paused.clone())
     }
 }

@@ -102,8 +102,8 @@ impl LeaderStream {
                 if !inner.open {
                     return None;
                 }
-                if let Some(calls) = inner.pauses.take_change() {
-                    return Some((0, What::Pause(pb::Pause { calls })));
+                if let Some(pause) = inner.pauses.take_change() {
+                    return Some((0, What::Pause(pause)));
                 }
                 while let Some((call, what)) = inner.out.pop_front() {
                     // A call that was withdrawn in time is skipped.
