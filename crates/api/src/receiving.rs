@@ -1,6 +1,7 @@
 //! Receives within a client's room for replies.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -17,11 +18,21 @@ struct ClientRoom {
     share: Share,
     patience: Duration,
     held: Mutex<Option<Held>>,
+    /// Whether a reply has not fitted at some time.
+    was_short: AtomicBool,
+}
+
+impl ClientRoom {
+    fn new(share: &Share, patience: Duration) -> Arc<Self> {
+        Arc::new(Self { share: share.clone(), patience, held: Mutex::default(), was_short: AtomicBool::new(false) })
+    }
 }
 
 impl ReplyRoom for ClientRoom {
     fn fits(&self, bytes: usize) -> bool {
-        self.share.fits(bytes)
+        let fits = self.share.fits(bytes);
+        self.was_short.fetch_or(!fits, Ordering::Relaxed);
+        fits
     }
 
     fn patience(&self) -> Duration {
@@ -45,29 +56,37 @@ pub(crate) async fn with_patience(
     call: ReceiveCall,
     patience: Duration,
 ) -> Result<Deliveries, CallError> {
-    let room = ClientRoom { share: share.clone(), patience, held: Mutex::default() };
-    handle.clone().replying_into(Arc::new(room)).receive(call).await
+    handle.clone().replying_into(ClientRoom::new(share, patience)).receive(call).await
 }
 
 /// The same for a call that waits for room as long as its `deadline` allows.
 pub(crate) async fn receive(
     handle: &Handle,
     share: &Share,
-    mut call: ReceiveCall,
+    call: ReceiveCall,
     deadline: Option<Duration>,
 ) -> Result<Deliveries, Refusal> {
     let (begun, patience) = (handle.now(), patience(call.wait, deadline));
-    share.wait_for_room(ROOM_GRACE.min(patience)).await?;
-    let before = handle.now().duration_since(begun);
-    call.wait = call.wait.saturating_sub(before);
-    // A repeat must be the same request.
-    if call.id.is_none() {
-        call.receive.max_bytes = share.max_bytes(call.receive.max_bytes);
-    }
-    match with_patience(handle, share, call, patience.saturating_sub(before)).await {
-        Ok(found) => Ok(Deliveries { waited: before + found.waited, ..found }),
-        Err(CallError::Overloaded { .. }) if !share.fits(usize::MAX) => Err(Refusal::unread_answers()),
-        Err(error) => Err(refused::counted(handle, error)),
+    let spent = || handle.now().duration_since(begun);
+    share.wait_for_room(1, ROOM_GRACE.min(patience)).await?;
+    loop {
+        let before = spent();
+        let mut next = ReceiveCall { wait: call.wait.saturating_sub(before), ..call.clone() };
+        // A repeat must be the same request.
+        if call.id.is_none() {
+            next.receive.max_bytes = share.max_bytes(call.receive.max_bytes);
+        }
+        let room = ClientRoom::new(share, patience.saturating_sub(before));
+        match handle.clone().replying_into(room.clone()).receive(next).await {
+            Ok(found) => return Ok(Deliveries { waited: before + found.waited, ..found }),
+            Err(CallError::Overloaded { .. }) if room.was_short.load(Ordering::Relaxed) => {}
+            Err(error) => return Err(refused::counted(handle, error)),
+        }
+        // Its leases may have been released before its wait is over. A request id has had its outcome then.
+        if call.id.is_some() || spent() >= patience {
+            return Err(Refusal::unread_answers());
+        }
+        share.wait_for_room(usize::MAX, patience.saturating_sub(spent())).await?;
     }
 }
 

@@ -297,17 +297,17 @@ impl Share {
 
     /// Lets a call that may have a large answer wait a little while the client has too many unread answers, and then refuses it.
     pub(crate) async fn check(&self, timeout: Duration) -> Result<(), Refusal> {
-        self.wait_for_room(ROOM_GRACE.min(timeout / 2)).await
+        self.wait_for_room(1, ROOM_GRACE.min(timeout / 2)).await
     }
 
-    /// Waits for room, for at most so long. Meanwhile the call counts as a long poll.
-    pub(crate) async fn wait_for_room(&self, longest: Duration) -> Result<(), Refusal> {
-        if self.has_room() {
+    /// Waits until so many `bytes` fit, for at most so long. Meanwhile the call counts as a long poll.
+    pub(crate) async fn wait_for_room(&self, bytes: usize, longest: Duration) -> Result<(), Refusal> {
+        if self.fits(bytes) {
             return Ok(());
         }
         let _place = self.receive().ok_or_else(Refusal::unread_answers)?;
         // Boxed, because few calls get here.
-        Box::pin(tokio::time::timeout(longest, self.room())).await.map_err(|_| Refusal::unread_answers())
+        Box::pin(tokio::time::timeout(longest, self.room_for(bytes))).await.map_err(|_| Refusal::unread_answers())
     }
 
     /// An answer that counts until it is sent.
@@ -348,9 +348,13 @@ impl Share {
 
     /// Waits until another answer may start.
     pub(crate) async fn room(&self) {
+        self.room_for(1).await;
+    }
+
+    async fn room_for(&self, bytes: usize) {
         loop {
             let sent = self.0.room.notified();
-            if self.has_room() {
+            if self.fits(bytes) {
                 return;
             }
             // An answer on another connection may make room too, and that does not wake this one.

@@ -378,7 +378,14 @@ impl Garbage {
             0 => Some(What::Propose(pb::Propose { request, repeat, timeout_ms: self.number() })),
             1 => {
                 let (wait_ms, room_ms) = (self.number(), Some(self.number()));
-                Some(What::Poll(pb::Poll { request, repeat, wait_ms, auto_create: true, room_ms }))
+                Some(What::Poll(pb::Poll {
+                    request,
+                    repeat,
+                    wait_ms,
+                    auto_create: true,
+                    room_ms,
+                    small_only: self.rng.bool(),
+                }))
             }
             2 => Some(What::ReadIndex(pb::ReadIndex {})),
             3 => Some(What::Cancel(pb::Cancel {})),

@@ -277,7 +277,7 @@ impl Shared {
         let outcome = self.exchange(bound, Kind::Poll, caller, request.len(), |now| {
             let wait_ms = millis(deadline.saturating_duration_since(now));
             let room_ms = room_by.map(|by| millis(by.saturating_duration_since(now)));
-            What::Poll(pb::Poll { request, repeat, wait_ms, auto_create, room_ms })
+            What::Poll(pb::Poll { request, repeat, wait_ms, auto_create, room_ms, small_only: false })
         });
         outcome.await.map(|outcome| wire::to_deliveries(leader, outcome))
     }

@@ -262,6 +262,9 @@ impl Answering {
                 self.calls.start(call, async move { wire::of_workers(shared.workers_for(asked)) });
             }
             Some(What::Poll(poll)) => {
+                if poll.small_only {
+                    self.room.keep_small(call);
+                }
                 let room = self.room.of_poll(call, patience_of(&poll));
                 self.calls.start(call, poll_for(shared, poll, room));
             }
@@ -347,7 +350,7 @@ async fn receive_for(shared: &Arc<Shared>, poll: pb::Poll, room: Room) -> Attemp
     if let Some(refused) = not_here(shared) {
         return refused;
     }
-    let pb::Poll { request, repeat, wait_ms, auto_create, room_ms: _ } = poll;
+    let pb::Poll { request, repeat, wait_ms, auto_create, .. } = poll;
     let request = match wire::decode_request(request) {
         Ok(request) => request,
         Err(reason) => return Attempt::Rejected(invalid("request", reason)),

@@ -29,6 +29,11 @@ impl FollowerRoom {
         Arc::new(PollRoom { follower: self.clone(), call, patience, bytes: AtomicUsize::new(0) })
     }
 
+    /// Allows a poll only a small reply, until the next [`Self::pause`].
+    pub(super) fn keep_small(&self, call: u64) {
+        self.paused.lock().entry(call).or_insert(limits::SMALL_ANSWER_BYTES);
+    }
+
     /// Pauses these polls, and resumes all others.
     pub(super) fn pause(&self, pb::Pause { calls, small_only }: pb::Pause) {
         let small_only = small_only.into_iter().map(|call| (call, limits::SMALL_ANSWER_BYTES));

@@ -27,6 +27,13 @@ impl Pauses {
         self.rooms.insert(call, Arc::downgrade(room));
     }
 
+    /// Whether a poll that is sent now must say that its client lacks room. The leader may answer it before the next check.
+    pub(super) fn starts_small(&mut self, call: u64) -> bool {
+        let lacks_room = self.rooms.get(&call).and_then(Weak::upgrade).is_some_and(|room| !room.fits(usize::MAX));
+        self.paused.small_only.extend(lacks_room.then_some(call));
+        lacks_room
+    }
+
     /// Counts the answer to a call against its room, if it has one. Returns whether there is a change to send.
     pub(super) fn answered(&mut self, call: u64, bytes: impl FnOnce() -> usize) -> bool {
         let Some(room) = self.rooms.remove(&call).and_then(|room| room.upgrade()) else { return false };

@@ -105,10 +105,13 @@ impl LeaderStream {
                 if let Some(pause) = inner.pauses.take_change() {
                     return Some((0, What::Pause(pause)));
                 }
-                while let Some((call, what)) = inner.out.pop_front() {
+                while let Some((call, mut what)) = inner.out.pop_front() {
                     // A call that was withdrawn in time is skipped.
                     if let Some(out) = inner.calls.get_mut(&call) {
                         out.sent = true;
+                        if let What::Poll(poll) = &mut what {
+                            poll.small_only = inner.pauses.starts_small(call);
+                        }
                         return Some((call, what));
                     }
                 }

@@ -67,11 +67,8 @@ async fn a_lease_waits_for_room_for_its_body_and_is_released_without_any() {
         let room = TestRoom::with(ticketrail_core::limits::SMALL_ANSWER_BYTES);
         let lease = async |body: &str| {
             let handle = handle.clone().replying_into(room.clone());
-            let leasing = JoinSet::from_iter([async move { handle.receive(receive("orders", 20_000)).await }]);
-            // The follower has checked its rooms by then.
-            pass_async(Duration::from_secs(1)).await;
             call(&leader.handle, enqueue("orders", body)).await.expect("an enqueue");
-            leasing
+            JoinSet::from_iter([async move { handle.receive(receive("orders", 20_000)).await }])
         };
         let counts =
             |got: Deliveries| got.deliveries.iter().map(|one| (one.receive_count, one.failures)).collect::<Vec<_>>();
