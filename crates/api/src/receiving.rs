@@ -77,13 +77,19 @@ pub(crate) async fn receive(
             next.receive.max_bytes = share.max_bytes(call.receive.max_bytes);
         }
         let room = ClientRoom::new(share, patience.saturating_sub(before));
-        match handle.clone().replying_into(room.clone()).receive(next).await {
+        let error = match handle.clone().replying_into(room.clone()).receive(next).await {
             Ok(found) => return Ok(Deliveries { waited: before + found.waited, ..found }),
-            Err(CallError::Overloaded { .. }) if room.was_short.load(Ordering::Relaxed) => {}
-            Err(error) => return Err(refused::counted(handle, error)),
-        }
+            Err(error) => error,
+        };
         // Its leases may have been released before its wait is over. A request id has had its outcome then.
-        if call.id.is_some() || spent() >= patience {
+        let may_go_on = call.id.is_none() && spent() < patience;
+        let is_refused = matches!(error, CallError::Overloaded { .. });
+        // After a change of leader, the node reports that refusal as an unknown outcome.
+        let is_in_doubt = matches!(error, CallError::Unknown) && may_go_on && !call.receive.auto_ack;
+        if !(room.was_short.load(Ordering::Relaxed) && (is_refused || is_in_doubt)) {
+            return Err(refused::counted(handle, error));
+        }
+        if !may_go_on {
             return Err(Refusal::unread_answers());
         }
         share.wait_for_room(usize::MAX, patience.saturating_sub(spent())).await?;

@@ -250,6 +250,11 @@ impl Consuming {
             ) => {
                 self.end(Ending::failed(Refusal::from(why)));
             }
+            // It would only lease the same messages again, and keep them from other workers.
+            CallError::Overloaded { .. } | CallError::Unknown if !self.share.fits(usize::MAX) => {
+                let share = self.share.clone();
+                self.unread = Some(Box::pin(async move { share.room_for(usize::MAX).await }));
+            }
             // There will be a leader, or room. If a receive with an unknown outcome has leased messages, they come back
             // when their leases expire.
             CallError::Unavailable(Unavailable::NotLeader { .. })

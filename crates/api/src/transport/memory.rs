@@ -351,7 +351,8 @@ impl Share {
         self.room_for(1).await;
     }
 
-    async fn room_for(&self, bytes: usize) {
+    /// Waits until an answer of this size may start.
+    pub(crate) async fn room_for(&self, bytes: usize) {
         loop {
             let sent = self.0.room.notified();
             if self.fits(bytes) {

@@ -56,19 +56,29 @@ impl LeaseReleases {
     /// Proposes to release leases that this node granted to the request `id`. If the proposal is lost, the leases expire,
     /// which counts as a failure. If a repeat of the request is in flight, it gets the leases instead.
     pub(crate) fn release(&self, id: Option<RequestId>, handles: Vec<Handle>) {
-        if handles.is_empty() || id.is_some_and(|id| self.in_flight.has(&id)) {
+        let tokens = self.tokens_of(id, handles);
+        if tokens.is_empty() {
             return;
         }
-        let deliveries = match self.state.deliveries(handles.into()) {
-            Ok(deliveries) => deliveries,
-            Err(fault) => return self.broken.report(fault.to_string()),
-        };
-        if deliveries.is_empty() {
-            return;
-        }
-        tracing::debug!(count = deliveries.len(), "releases the leases of a receiver that has gone");
-        let (pending, _) = PendingRequest::own(commit(deliveries.into_iter().map(|delivery| delivery.token)));
+        tracing::debug!(count = tokens.len(), "releases the leases of a receiver that has gone");
+        let (pending, _) = PendingRequest::own(commit(tokens));
         self.queue.push_own(vec![pending]);
+    }
+
+    /// The same through the leader, for leases so old that this node may lead no longer.
+    pub(crate) fn release_through_leader(&self, id: Option<RequestId>, handles: Vec<Handle>) {
+        self.give_back(self.tokens_of(id, handles));
+    }
+
+    fn tokens_of(&self, id: Option<RequestId>, handles: Vec<Handle>) -> Vec<Bytes> {
+        if handles.is_empty() || id.is_some_and(|id| self.in_flight.has(&id)) {
+            return Vec::new();
+        }
+        let deliveries = self.state.deliveries(handles.into()).unwrap_or_else(|fault| {
+            self.broken.report(fault.to_string());
+            Vec::new()
+        });
+        deliveries.into_iter().map(|delivery| delivery.token).collect()
     }
 
     /// Queues leases of another node to be released soon.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ticketrail_core::command::DeleteQueue;
 use ticketrail_core::query::QueueInfo;
 use ticketrail_core::{Answer, Command, Query};
-use ticketrail_node::call::{CallError, Deliveries, Freshness};
+use ticketrail_node::call::{CallError, Deliveries, Freshness, ReplyRoom};
 use ticketrail_node::{Handle, MemberChange};
 use tokio::task::JoinSet;
 
@@ -126,4 +126,41 @@ async fn what_goes_through_a_follower_follows_the_leadership_where_it_is_sent() 
         load.check(&handle).await;
         call(&handle, Command::DeleteQueue(DeleteQueue { queue: Some(queue("orders")) })).await.expect("a deletion");
     }
+}
+
+/// Has room only for small replies, and waits for more as long as it may.
+#[derive(Debug)]
+struct SmallRoom;
+
+impl ReplyRoom for SmallRoom {
+    fn fits(&self, bytes: usize) -> bool {
+        bytes < 1_000
+    }
+
+    fn patience(&self) -> Duration {
+        Duration::from_secs(60)
+    }
+
+    fn fill(&self, _bytes: usize) {}
+}
+
+#[tokio::test]
+async fn leases_that_wait_for_room_are_released_through_the_next_leader() {
+    let mut cluster = Cluster::of(3).await;
+    cluster.start_all().await;
+    let old = cluster.leader().await;
+    let handle = cluster.running[&old].node.handle();
+    cluster.enqueue("orders", &[&"x".repeat(2_000)]).await;
+    let cramped = handle.clone().replying_into(std::sync::Arc::new(SmallRoom));
+    let mut receiving = Box::pin(cramped.receive(receive("orders", 1, 0)));
+    let leased = async { while info(&handle, "orders").await.expect("the queue").stats.leased == 0 {} };
+    tokio::select! {
+        ended = &mut receiving => panic!("expected it to wait for room, but got {ended:?}"),
+        () = leased => assert!(futures::poll!(&mut receiving).is_pending()),
+    }
+    let to = cluster.places[(old + 1) % 3].disk.identity().node;
+    assert_eq!(handle.change_members(MemberChange::TransferLeader(Some(to))).await, Ok(to));
+    assert!(matches!(receiving.await, Err(CallError::Overloaded { .. })));
+    let again = handle.receive(receive("orders", 1, 20_000)).await.expect("a delivery").deliveries;
+    assert_eq!(again.iter().map(|one| (one.receive_count, one.failures)).collect::<Vec<_>>(), [(2, 0)]);
 }

@@ -100,6 +100,8 @@ impl Unread {
 
 impl Drop for Unread {
     fn drop(&mut self) {
-        self.releases.release(self.id, std::mem::take(&mut self.handles));
+        if !self.handles.is_empty() {
+            self.releases.release_through_leader(self.id, std::mem::take(&mut self.handles));
+        }
     }
 }

@@ -39,10 +39,13 @@ async fn a_receive_without_a_wait_still_waits_for_a_client_that_reads() {
 async fn a_follower_pauses_the_receives_of_a_client_without_room_and_no_others() {
     let (_net, leader, follower) = pair(simulated()).await;
     let (full, other) = (TestRoom::with(usize::MAX), TestRoom::with(usize::MAX));
-    let mut taking: JoinSet<_> = (0..3).map(|_| take(&follower.handle, &full, 60_000)).collect();
-    until("waiting receives", || leader.handle.status().waiting_receives == 3).await;
-    call(&leader.handle, enqueue("orders", &"x".repeat(1 << 20))).await.expect("an enqueue");
-    taking.join_next().await;
+    let mut taking: JoinSet<_> = (0..4).map(|_| take(&follower.handle, &full, 60_000)).collect();
+    until("waiting receives", || leader.handle.status().waiting_receives == 4).await;
+    // The first fills the room, and the second leads to a check.
+    for _ in 0..2 {
+        call(&leader.handle, enqueue("orders", &"x".repeat(600_000))).await.expect("an enqueue");
+        taking.join_next().await;
+    }
     // Far less than the time between two regular checks.
     pass_async(Duration::from_millis(10)).await;
     for body in ["one", "two", "three"] {
