@@ -3,7 +3,7 @@
 //! - [`program`], [`image`], [`chart`], [`sdk`]: one part each; [`dockerfile`]: the configuration of the image;
 //! - [`notices`], [`sbom`]: what the artifacts contain; [`registries`]: what registries demand of them;
 //! - [`languages`]: tries the SDKs in `sdks/`;
-//! - [`node`]: a node to try a program with.
+//! - [`pgo`]: builds `rail`; [`node`]: a node to try a program with.
 
 mod chart;
 mod dockerfile;
@@ -11,6 +11,7 @@ pub(crate) mod image;
 mod languages;
 pub(crate) mod node;
 pub(crate) mod notices;
+mod pgo;
 mod program;
 pub(crate) mod registries;
 pub(crate) mod sbom;
@@ -25,7 +26,7 @@ use crate::files::{self, Scratch, failed, output};
 use crate::report::Report;
 use crate::sdks::{Sdk, Sdks};
 use crate::tally::Tally;
-use crate::workspace::{Profile, Workspace};
+use crate::workspace::Workspace;
 
 /// The help text.
 pub(crate) const USAGE: &str = "\
@@ -35,8 +36,11 @@ completions, the container image, the Helm package, the packages of the five SDK
 The trials from a git URL take the last commit. It needs Debian or a derivative, but no Docker; for the toolchains,
 see `cargo xtask help sdks`.
 To run the image it needs root or user namespaces; without them that step is skipped, and with CI=true it fails.
+`rail` gets profile-guided optimisation, so its Rust code is compiled twice, and RocksDB once more. That needs
+llvm-profdata: the one that LLVM_PROFDATA names, or else rustup's `llvm-tools`, which it installs.
 
-  --rail PROGRAM  packs this program instead of building one, which compiles RocksDB once more
+  --rail PROGRAM  packs this program instead of building one
+  --only-rail     only builds `rail`, and prints its path
   --notices DIR   only writes the licence, the notices and the SBOM of `rail` into DIR
 ";
 
@@ -47,7 +51,11 @@ pub(crate) const SUMS: &str = "SHA256SUMS";
 /// Runs every step that does not need one that has failed, and prints the summary line.
 pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
     let rail = match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => workspace.build_rail(Profile::ReleaseLto)?,
+        [] => pgo::build(workspace)?,
+        ["--only-rail"] => {
+            println!("{}", pgo::build(workspace)?.display());
+            return Ok(ExitCode::SUCCESS);
+        }
         ["--rail", program] => fs::canonicalize(program).map_err(failed("find", Path::new(program)))?,
         ["--notices", folder] => return Notices::write(workspace, Path::new(folder)).map(|_| ExitCode::SUCCESS),
         ["-h" | "--help"] => {
@@ -56,7 +64,7 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         }
         _ => {
             eprintln!(
-                "expected `--rail PROGRAM`, `--notices DIR` or no argument, but got `{}`; see `cargo xtask help dist`",
+                "expected `--rail PROGRAM`, `--only-rail`, `--notices DIR` or no argument, but got `{}`; see `cargo xtask help dist`",
                 args.join(" ")
             );
             return Ok(ExitCode::from(crate::EXIT_USAGE));

@@ -1,0 +1,104 @@
+//! Builds `rail` with profile-guided optimisation: once with counters, and again with what those have counted under `rail bench`.
+
+use std::fs;
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::node::Node;
+use crate::files::{self, Scratch, failed, output};
+use crate::workspace::{Workspace, built, succeeds};
+
+/// The counters keep functions alive that name parts of RocksDB which `.cargo/unity-c++` leaves out. Nothing calls them.
+const INSTRUMENT: &str = "-Cprofile-generate\n-Clink-arg=-Wl,--unresolved-symbols=ignore-all,-z,lazy";
+
+/// Arguments of `rail bench`. Small entries have a large share, because code with cold caches gains the most.
+const LOADS: [&str; 8] = [
+    "both --rate 300 --duration 6s",
+    "both --unary --outstanding 1 --producers 1 --consumers 1 --duration 5s",
+    "enqueue --producers 1 --unconfirmed 1 --duration 4s",
+    "both --duration 3s",
+    "both --unary --duration 3s",
+    "receive --messages 60000",
+    "saga --outstanding 1 --duration 3s",
+    "saga --duration 2s",
+];
+
+/// Returns the path of the program.
+pub(super) fn build(workspace: &Workspace) -> Result<PathBuf, String> {
+    let host = output(workspace.command("rustc").args(["--print", "host-tuple"]))?;
+    let (host, scratch) = (host.trim(), Scratch::new("pgo")?);
+    let mut merge = Command::new(profdata(workspace)?);
+    let instrumented = compile(workspace, host, INSTRUMENT)?;
+    let (counts, profile) = (scratch.0.join("counts"), workspace.target().join("pgo/rail.profdata"));
+    for nodes in [1, 3] {
+        train(&instrumented, nodes, &scratch.0.join(nodes.to_string()), &counts)?;
+    }
+    succeeds(merge.arg("merge").arg("--output").arg(&profile).arg(&counts))?;
+    compile(workspace, host, &format!("-Cprofile-use={}", profile.display()))
+}
+
+/// Finds an `llvm-profdata` that reads the counts of this toolchain.
+fn profdata(workspace: &Workspace) -> Result<PathBuf, String> {
+    let program = match std::env::var_os("LLVM_PROFDATA") {
+        Some(program) => program.into(),
+        None => {
+            let libraries = output(workspace.command("rustc").args(["--print", "target-libdir"]))?;
+            let program = Path::new(libraries.trim()).with_file_name("bin").join("llvm-profdata");
+            if !program.exists() {
+                succeeds(workspace.command("rustup").args(["component", "add", "llvm-tools"])).map_err(|problem| {
+                    format!("{problem}; or set LLVM_PROFDATA to an llvm-profdata of the LLVM version in `rustc -vV`")
+                })?;
+            }
+            program
+        }
+    };
+    output(Command::new(&program).arg("--version")).map(|_| program)
+}
+
+/// Compiles the Rust code with these `flags`, one in each line.
+fn compile(workspace: &Workspace, host: &str, flags: &str) -> Result<PathBuf, String> {
+    let target = workspace.target().join("pgo");
+    let (crates, last_flags) = (target.join(host).join("release-lto/deps"), target.join("flags"));
+    // Cargo does not see the flags. It builds again what is missing, and keeps what build scripts have compiled.
+    if crates.exists() && !files::read(&last_flags).is_ok_and(|last| last == flags) {
+        fs::remove_dir_all(&crates).map_err(failed("remove", &crates))?;
+    }
+    files::write(&last_flags, flags)?;
+    let mut cargo = workspace.cargo("build");
+    cargo.args(["--locked", "--package", "ticketrail", "--bin", "rail", "--profile=release-lto", "--target", host]);
+    cargo.args(["--message-format", "json-render-diagnostics", "--target-dir"]).arg(&target);
+    cargo.env("RUSTC_WRAPPER", workspace.root().join(".cargo/pgo")).env("TICKETRAIL_PGO_FLAGS", flags);
+    built(&mut cargo, "rail")
+}
+
+/// Runs the loads against a cluster of so many `nodes`. Each process writes into `counts` as it ends.
+fn train(rail: &Path, nodes: usize, folder: &Path, counts: &Path) -> Result<(), String> {
+    let rail = |folder: &Path| {
+        let mut command = Command::new(rail);
+        command.current_dir(folder).env("LLVM_PROFILE_FILE", counts.join("%p.profraw"));
+        command
+    };
+    let addresses = free_addresses(nodes).map_err(|error| format!("expected free ports, but: {error}"))?;
+    let peers: Vec<_> = addresses.iter().enumerate().map(|(at, address)| format!("n{at}={address}")).collect();
+    let mut cluster = Vec::new();
+    for (at, address) in addresses.iter().enumerate() {
+        let (name, folder) = (format!("n{at}"), folder.join(at.to_string()));
+        fs::create_dir_all(&folder).map_err(failed("create", &folder))?;
+        let mut serve = rail(&folder);
+        serve.args(["serve", "--data-dir", "data", "--name", &name, "--peers", &peers.join(",")]);
+        cluster.push(Node::spawn(&mut serve, &folder, address)?);
+    }
+    let cluster = cluster.into_iter().map(Node::ready).collect::<Result<Vec<_>, _>>()?;
+    let address = cluster.iter().map(|node| node.address.as_str()).collect::<Vec<_>>().join(",");
+    for load in LOADS {
+        eprintln!("training with {nodes} node(s): rail bench {load}");
+        output(rail(folder).arg("bench").args(load.split(' ')).args(["--address", &address]))?;
+    }
+    cluster.into_iter().try_for_each(Node::stop)
+}
+
+fn free_addresses(count: usize) -> std::io::Result<Vec<String>> {
+    let listeners = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
+    listeners.iter().map(|listener| Ok(listener.local_addr()?.to_string())).collect()
+}
