@@ -141,9 +141,9 @@ fn a_limit_on_the_node_bounds_all_buffers_and_can_change() {
         let unsent: Vec<_> = hosts().filter_map(|host| share(host).hold(1 << 20)).collect();
         [partial.len(), charged.len(), unsent.len()]
     };
-    // Two clients use up the room for answers. Each of the other 18 has read everything, and so gets one more.
+    // Two or four clients use up the room for answers. Each of the others has read everything, and so gets one more.
     for (limit_mib, used_mib, mib) in
-        [(1_024, 100, [96, 64, 192 + 18]), (1_024, 800, [48, 32, 96 + 18]), (4_096, 800, [384, 256, 768 + 18])]
+        [(1_024, 100, [96, 64, 192 + 18]), (1_024, 800, [48, 32, 96 + 18]), (4_096, 800, [384, 256, 768 + 16])]
     {
         memory.observe(limit_mib << 20, used_mib << 20);
         assert_eq!(all_that_fits(), mib, "{used_mib} of {limit_mib} MiB");
