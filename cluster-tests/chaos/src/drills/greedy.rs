@@ -122,6 +122,15 @@ fn run(scene: &mut Scene) -> anyhow::Result<()> {
                 }
                 peak_mib = peak_mib.max(scene.world.cluster.node_mut(leader)?.anonymous_mib()?);
             }
+            // Streams that are not read get no refusal. They just get no more messages.
+            if number == 0 {
+                let taken = TAKEN_MESSAGES - client.admin().queue_details(TAKEN).await?.stats.ready;
+                ensure!(
+                    (1..CAP_MIB).contains(&taken),
+                    "expected deliveries to stop below {CAP_MIB} MiB, but {taken} were taken"
+                );
+                scene.say(format!("{taken} of {TAKEN_MESSAGES} messages were taken"));
+            }
             anyhow::Ok(())
         });
         none_is_killed(&groups).and(pressed).with_context(|| format!("add {}", greed.name))?;
