@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
+use futures::TryStreamExt as _;
 use futures::stream::unfold;
 use ticketrail_core::Answer;
 use ticketrail_core::limits;
@@ -53,7 +54,7 @@ use crate::audit::Asker;
 use crate::call;
 use crate::queue::QueueApi;
 use crate::status::Refusal;
-use crate::transport::{Outbox, Requests, Share, Spawner, memory_with};
+use crate::transport::{Held, Outbox, Requests, Share, Spawner, memory_with};
 
 /// The version of KubeMQ with which the SDKs compare theirs. They only warn.
 const VERSION: &str = "2.6.0";
@@ -104,6 +105,18 @@ fn answers<T: Send + 'static>() -> (mpsc::Sender<Result<T, Status>>, Answers<T>)
     (sender, Box::pin(unfold(receiver, next)))
 }
 
+/// The response with these answers. Each counts until it is sent, also while it waits behind others.
+fn counted<T: Send + 'static>(answers: Answers<(T, Held)>) -> Response<Answers<T>> {
+    let outbox = Outbox::default();
+    let sending = outbox.clone();
+    let mut response: Response<Answers<T>> = Response::new(Box::pin(answers.map_ok(move |(answer, held)| {
+        sending.put(held);
+        answer
+    })));
+    response.extensions_mut().insert(outbox);
+    response
+}
+
 /// The time to wait that a client gives in seconds.
 fn seconds(wait: i32) -> Duration {
     Duration::from_secs(u64::try_from(wait).unwrap_or(0))
@@ -147,10 +160,13 @@ impl Kubemq for KubemqApi {
 
     async fn receive_queue_messages(
         &self,
-        request: Request<ReceiveQueueMessagesRequest>,
+        mut request: Request<ReceiveQueueMessagesRequest>,
     ) -> Result<Response<ReceiveQueueMessagesResponse>, Status> {
-        let (work, timeout) = (self.work(), call::timeout(request.metadata()));
-        let (share, deadline) = (Share::of(&request), call::deadline(request.metadata()));
+        let (work, share) = (self.work(), Share::of(&request));
+        if request.get_ref().is_peak {
+            share.check(&mut request, || work.queue.handle.now()).await?;
+        }
+        let (timeout, deadline) = (call::timeout(request.metadata()), call::deadline(request.metadata()));
         let ReceiveQueueMessagesRequest {
             request_id,
             client_id,
@@ -160,7 +176,6 @@ impl Kubemq for KubemqApi {
             is_peak,
         } = request.into_inner();
         let found = if is_peak {
-            share.check(timeout).await?;
             work.peek(&channel, max, timeout).await
         } else {
             let wait = seconds(wait_time_seconds).min(call::wait_within(timeout));
@@ -170,11 +185,13 @@ impl Kubemq for KubemqApi {
                 share: share.clone(),
                 wait,
                 deadline,
+                is_patient: false,
                 auto_ack: true,
                 lease_ms: 0,
                 worker: client_id,
             };
-            work.take(take).await.map(|taken| taken.into_iter().map(|taken| taken.message).collect())
+            let taken = work.take(take).await.transpose().ok_or_else(Refusal::unread_answers)?;
+            taken.map(|taken| taken.into_iter().map(|taken| taken.message).collect())
         };
         let (messages, error) = match found {
             Ok(messages) => (messages, String::new()),
@@ -232,11 +249,8 @@ impl Kubemq for KubemqApi {
     ) -> Result<Response<Self::QueuesDownstreamStream>, Status> {
         let (sender, answers) = answers();
         let stream = downstream::Downstream::new(self, &request, sender);
-        let outbox = stream.outbox();
         Spawner::of(&request).spawn(stream.serve(Requests::new(request, |_| memory_with(0))));
-        let mut response: Response<Self::QueuesDownstreamStream> = Response::new(answers);
-        response.extensions_mut().insert(outbox);
-        Ok(response)
+        Ok(counted(answers))
     }
 
     type StreamQueueMessageStream = Answers<StreamQueueMessagesResponse>;
@@ -247,12 +261,10 @@ impl Kubemq for KubemqApi {
     ) -> Result<Response<Self::StreamQueueMessageStream>, Status> {
         let work = self.work();
         let (sender, answers) = answers();
-        let (share, outbox, spawner) = (Share::of(&request), Outbox::default(), Spawner::of(&request));
+        let (share, spawner) = (Share::of(&request), Spawner::of(&request));
         let incoming = Requests::new(request, |_| memory_with(1));
-        spawner.spawn(single::serve(work, (share, outbox.clone()), incoming, sender));
-        let mut response: Response<Self::StreamQueueMessageStream> = Response::new(answers);
-        response.extensions_mut().insert(outbox);
-        Ok(response)
+        spawner.spawn(single::serve(work, share, incoming, sender));
+        Ok(counted(answers))
     }
 
     async fn queues_info(&self, request: Request<QueuesInfoRequest>) -> Result<Response<QueuesInfoResponse>, Status> {

@@ -245,7 +245,8 @@ impl QueueService for QueueApi {
             // If the deadline passes, the future is dropped, and the messages that it has leased are released.
             Some(deadline) => tokio::time::timeout(deadline, receiving).await.unwrap_or_else(late),
             None => receiving.await,
-        }?;
+        }?
+        .ok_or_else(Refusal::unread_answers)?;
         if poll.is_refused(&deliveries) {
             return Err(Refusal::too_many_receives().into());
         }
@@ -308,10 +309,10 @@ impl QueueService for QueueApi {
         Ok(Response::new(v1::RescheduleResponse { position: Some(position), results }))
     }
 
-    async fn peek(&self, request: Request<v1::PeekRequest>) -> Result<Response<v1::PeekResponse>, Status> {
-        let timeout = call::timeout(request.metadata());
+    async fn peek(&self, mut request: Request<v1::PeekRequest>) -> Result<Response<v1::PeekResponse>, Status> {
         let share = Share::of(&request);
-        share.check(timeout).await?;
+        share.check(&mut request, || self.handle.now()).await?;
+        let timeout = call::timeout(request.metadata());
         let v1::PeekRequest { namespace, queue, state, page_size, page_token, omit_bodies, stale_ok, filter } =
             request.into_inner();
         let filter = message::filter(filter)?;
@@ -340,10 +341,10 @@ impl QueueService for QueueApi {
         })?)
     }
 
-    async fn get(&self, request: Request<v1::GetRequest>) -> Result<Response<v1::GetResponse>, Status> {
-        let timeout = call::timeout(request.metadata());
+    async fn get(&self, mut request: Request<v1::GetRequest>) -> Result<Response<v1::GetResponse>, Status> {
         let share = Share::of(&request);
-        share.check(timeout).await?;
+        share.check(&mut request, || self.handle.now()).await?;
+        let timeout = call::timeout(request.metadata());
         let wait = Wait::of(&request, request.get_ref().wait.as_ref())?;
         let wire = request.into_inner();
         let freshness = call::freshness(wire.stale_ok);

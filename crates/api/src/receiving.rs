@@ -1,12 +1,11 @@
 //! Receives within a client's room for replies.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use ticketrail_node::Handle;
-use ticketrail_node::call::{CallError, Deliveries, ROOM_GRACE, ReceiveCall, ReplyRoom};
+use ticketrail_node::call::{Deliveries, ROOM_GRACE, ReceiveCall, ReceiveError, ReplyRoom};
 
 use crate::status::Refusal;
 use crate::transport::{Held, Share};
@@ -18,21 +17,11 @@ struct ClientRoom {
     share: Share,
     patience: Duration,
     held: Mutex<Option<Held>>,
-    /// Whether a reply has not fitted at some time.
-    was_short: AtomicBool,
-}
-
-impl ClientRoom {
-    fn new(share: &Share, patience: Duration) -> Arc<Self> {
-        Arc::new(Self { share: share.clone(), patience, held: Mutex::default(), was_short: AtomicBool::new(false) })
-    }
 }
 
 impl ReplyRoom for ClientRoom {
     fn fits(&self, bytes: usize) -> bool {
-        let fits = self.share.fits(bytes);
-        self.was_short.fetch_or(!fits, Ordering::Relaxed);
-        fits
+        self.share.fits(bytes)
     }
 
     fn patience(&self) -> Duration {
@@ -55,44 +44,28 @@ pub(crate) async fn with_patience(
     share: &Share,
     call: ReceiveCall,
     patience: Duration,
-) -> Result<Deliveries, CallError> {
-    handle.clone().replying_into(ClientRoom::new(share, patience)).receive(call).await
+) -> Result<Deliveries, ReceiveError> {
+    let room = ClientRoom { share: share.clone(), patience, held: Mutex::default() };
+    handle.receive_into(Some(Arc::new(room)), call).await
 }
 
-/// The same for a call that waits for room as long as its `deadline` allows.
+/// The same for a call that waits for room as long as its `deadline` allows. `None`: the client made no room.
 pub(crate) async fn receive(
     handle: &Handle,
     share: &Share,
     call: ReceiveCall,
     deadline: Option<Duration>,
-) -> Result<Deliveries, Refusal> {
+) -> Result<Option<Deliveries>, Refusal> {
     let (begun, patience) = (handle.now(), patience(call.wait, deadline));
-    let spent = || handle.now().duration_since(begun);
-    share.wait_for_room(1, ROOM_GRACE.min(patience)).await?;
-    loop {
-        let before = spent();
-        let mut next = ReceiveCall { wait: call.wait.saturating_sub(before), ..call.clone() };
-        // A repeat must be the same request.
-        if call.id.is_none() {
-            next.receive.max_bytes = share.max_bytes(call.receive.max_bytes);
-        }
-        let room = ClientRoom::new(share, patience.saturating_sub(before));
-        let error = match handle.clone().replying_into(room.clone()).receive(next).await {
-            Ok(found) => return Ok(Deliveries { waited: before + found.waited, ..found }),
-            Err(error) => error,
-        };
-        // Its leases may have been released before its wait is over. A request id has had its outcome then.
-        let may_go_on = call.id.is_none() && spent() < patience;
-        let is_refused = matches!(error, CallError::Overloaded { .. });
-        // After a change of leader, the node reports that refusal as an unknown outcome.
-        let is_in_doubt = matches!(error, CallError::Unknown) && may_go_on && !call.receive.auto_ack;
-        if !(room.was_short.load(Ordering::Relaxed) && (is_refused || is_in_doubt)) {
-            return Err(refused::counted(handle, error));
-        }
-        if !may_go_on {
-            return Err(Refusal::unread_answers());
-        }
-        share.wait_for_room(usize::MAX, patience.saturating_sub(spent())).await?;
+    if share.wait_for_room(ROOM_GRACE.min(patience)).await.is_err() {
+        return Ok(None);
+    }
+    let spent = handle.now().duration_since(begun);
+    let call = ReceiveCall { wait: call.wait.saturating_sub(spent), ..call };
+    match with_patience(handle, share, call, patience.saturating_sub(spent)).await {
+        Ok(found) => Ok(Some(Deliveries { waited: spent + found.waited, ..found })),
+        Err(failed) if failed.lacks_room => Ok(None),
+        Err(failed) => Err(refused::counted(handle, failed.error)),
     }
 }
 

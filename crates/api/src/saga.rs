@@ -275,10 +275,13 @@ impl SagaService for SagaApi {
         Ok(Response::new(v1::CancelSagaResponse { position, ..done }))
     }
 
-    async fn get_saga(&self, request: Request<v1::GetSagaRequest>) -> Result<Response<v1::GetSagaResponse>, Status> {
-        let timeout = call::timeout(request.metadata());
+    async fn get_saga(
+        &self,
+        mut request: Request<v1::GetSagaRequest>,
+    ) -> Result<Response<v1::GetSagaResponse>, Status> {
         let share = Share::of(&request);
-        share.check(timeout).await?;
+        share.check(&mut request, || self.handle.now()).await?;
+        let timeout = call::timeout(request.metadata());
         let items = Items::of(request.get_ref())?;
         self.wait_for_saga(&request).await?;
         let v1::GetSagaRequest { saga, shadow, with_payloads, .. } = request.into_inner();

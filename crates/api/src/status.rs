@@ -33,9 +33,6 @@ use crate::MESSAGE_BYTES;
 const DISK_RETRY: Duration = Duration::from_secs(2);
 /// The retry delay if too many proposals wait. They drain within milliseconds.
 const RATE_RETRY: Duration = Duration::from_millis(100);
-
-const UNREAD: &str =
-    "expected the answers before this one to be read, but too many bytes are unread; read them, then retry";
 /// The retry delay if another backup is on its way.
 const BACKUP_RETRY: Duration = Duration::from_secs(10);
 /// The retry delay while the cluster is upgraded, node by node. Nodes that have just met tell each other their version within
@@ -292,12 +289,9 @@ impl Refusal {
 
     /// Unread answers use up all the memory that they may.
     pub(crate) fn unread_answers() -> Self {
-        Self::new(Code::ResourceExhausted, reason::RATE_LIMITED, UNREAD).retry_after(RATE_RETRY)
-    }
-
-    /// Whether this is [`Self::unread_answers`].
-    pub(crate) fn is_for_unread(&self) -> bool {
-        self.message == UNREAD
+        let text =
+            "expected the answers before this one to be read, but too many bytes are unread; read them, then retry";
+        Self::new(Code::ResourceExhausted, reason::RATE_LIMITED, text).retry_after(RATE_RETRY)
     }
 
     /// The client has stopped reading a backup.

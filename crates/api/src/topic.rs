@@ -16,6 +16,7 @@ use crate::call::{self, Changed};
 use crate::convert::{change, field, retention, singleton, topic};
 use crate::queue::each;
 use crate::status::Refusal;
+use crate::transport::Share;
 
 /// The service. It is cheap to clone.
 #[derive(Clone)]
@@ -165,8 +166,9 @@ impl TopicService for TopicApi {
 
     async fn read_events(
         &self,
-        request: Request<v1::ReadEventsRequest>,
+        mut request: Request<v1::ReadEventsRequest>,
     ) -> Result<Response<v1::ReadEventsResponse>, Status> {
+        Share::of(&request).check(&mut request, || self.handle.now()).await?;
         let timeout = call::timeout(request.metadata());
         let request = request.into_inner();
         let (limit, freshness) = (call::page_size(request.page_size)?, call::freshness(request.stale_ok));

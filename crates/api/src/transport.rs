@@ -6,12 +6,14 @@
 //! - `expiry`: a stream ends when its token does;
 //! - `inflate`: decompresses requests, so that these limits hold for all;
 //! - `memory`: limits for each connection: unfinished requests, unread answers, and reads at one time;
+//! - `counted`: an answer counts until its bytes are sent;
 //! - `buffers`: how those limits follow the node's memory;
 //! - `requests`: the requests of streams count for their connection until they are answered;
 //! - `spawner`: starts the work of a stream beside the calls of its connection;
 //! - this file: a call ends at its client's deadline, and a request that cannot be decoded is refused like any other invalid one.
 
 mod buffers;
+mod counted;
 mod decoded_size;
 mod expiry;
 mod incoming;
@@ -25,10 +27,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
-use bytes::Bytes;
-use http_body::{Body as HttpBody, Frame, SizeHint};
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use ticketrail_node::call::CallError;
@@ -70,7 +70,7 @@ struct Methods {
 }
 
 /// The names of methods that only read begin with one of these.
-const READS: [&str; 6] = ["Count", "Find", "Get", "List", "Peek", "Preview"];
+const READS: [&str; 7] = ["Count", "Find", "Get", "List", "Peek", "Preview", "Read"];
 
 /// KubeMQ's SDKs open their streams before they have anything to ask, and some never open a second one.
 const PATIENT: &str = "kubemq";
@@ -206,7 +206,7 @@ where
             // The service does not start before the first message has arrived.
             let _working = if streams { None } else { messages.begun().await };
             let body = match inflated {
-                Some((size, inflater)) => Body::new(Inflated::new(messages, size, inflater, share)),
+                Some((size, inflater)) => Body::new(Inflated::new(messages, size, inflater, share.clone())),
                 None => Body::new(messages),
             };
             let body = match expiry.take_if(|_| streams) {
@@ -223,7 +223,8 @@ where
             }
             // The body is cut into pieces after its bytes are counted, so that it counts until the last piece is sent.
             Ok(leases::keep(match response.extensions_mut().remove::<Outbox>() {
-                Some(outbox) => response.map(|inner| Body::new(Counted { inner, outbox })),
+                Some(outbox) => counted::by_service(response, outbox),
+                None if reads && !watches => counted::by_size(response, &share).await,
                 None => response,
             }))
         };
@@ -250,31 +251,6 @@ fn check_headers(headers: &http::HeaderMap, caller: Option<&Authenticated>) -> R
     if others > HEADER_BYTES { Err(Refusal::headers_too_large(HEADER_BYTES, others)) } else { Ok(()) }
 }
 
-/// An answer whose bytes count until they are sent.
-struct Counted {
-    inner: Body,
-    outbox: Outbox,
-}
-
-impl HttpBody for Counted {
-    type Data = Bytes;
-    type Error = Status;
-
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let frame = ready!(Pin::new(&mut self.inner).poll_frame(context));
-        // This frame has everything that the service has produced so far.
-        Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(|bytes| self.outbox.sending(bytes)))))
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.inner.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.inner.size_hint()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::VecDeque;
@@ -282,6 +258,7 @@ mod tests {
     use std::future::poll_fn;
     use std::time::Duration;
 
+    use http_body::Body as _;
     use tonic_types::StatusExt as _;
     use tower::service_fn;
 

@@ -25,7 +25,7 @@ pub use self::guard::{Denied, Guard};
 pub use self::observer::{Observer, Outcome, WhenDone};
 pub use self::quota::{Creation, OverQuota, Refuse, Turns};
 pub use self::requester::{Requester, network};
-pub use self::room::{ROOM_GRACE, ReplyRoom};
+pub use self::room::{ROOM_GRACE, ReceiveError, ReplyRoom};
 pub use self::workers::{SeenWorker, SeenWorkers};
 
 /// A command to put through the log.

@@ -29,6 +29,8 @@ pub struct NodeConfig {
     pub log_retention_age_ms: u64,
     /// Bytes of memory of the requests that may wait to be proposed. More are refused.
     pub proposal_queue_bytes: usize,
+    /// The largest body that clients may send. It decides how many receives that ack at once fit into an entry.
+    pub max_body_bytes: usize,
     /// The applied state is flushed when this many bytes of writes are not on disk yet. This bounds the replay after a
     /// crash.
     pub flush_bytes: u64,
@@ -69,6 +71,7 @@ impl NodeConfig {
             log_retention_bytes: 2 << 30,
             log_retention_age_ms: 10 * 60_000,
             proposal_queue_bytes: 32 << 20,
+            max_body_bytes: ticketrail_core::limits::BODY_BYTES,
             flush_bytes: 64 << 20,
             flush_age_ms: 30_000,
             max_waiting_receives: 100_000,

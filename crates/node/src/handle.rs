@@ -19,7 +19,7 @@ use ticketrail_core::{
 
 use crate::call::caller::Source;
 use crate::call::refusals::Refused;
-use crate::call::room::{ReplyRoom, Room};
+use crate::call::room::{ReceiveError, ReplyRoom};
 use crate::call::{
     AcquireCall, Acquired, Call, CallError, Deliveries, Denied, Done, Freshness, Guard, Observer, Origin, Outcome,
     ReceiveCall, Requester, SeenWorkers, WhenDone,
@@ -53,8 +53,6 @@ pub struct Handle {
     whole_lists: bool,
     /// Gets each command of the client, for traces. `None`: the server sends no traces.
     observer: Option<Observer>,
-    /// Asked before a receive is proposed. `None`: there is always room.
-    room: Option<Room>,
 }
 
 /// The node that leads.
@@ -75,7 +73,6 @@ impl Handle {
             guard: None,
             whole_lists: false,
             observer: None,
-            room: None,
         }
     }
 
@@ -110,12 +107,6 @@ impl Handle {
     /// The same handle. From now on, `observer` gets its changes and receives.
     pub fn observed_by(self, observer: Option<Observer>) -> Self {
         Self { observer, ..self }
-    }
-
-    /// The same handle, for one receive. It waits while its reply does not fit into `room`. When the room's
-    /// patience ends, it fails with [`CallError::Overloaded`].
-    pub fn replying_into(self, room: Arc<dyn ReplyRoom>) -> Self {
-        Self { room: Some(room), ..self }
     }
 
     fn observe(&self, command: &Command) -> Option<WhenDone> {
@@ -201,16 +192,25 @@ impl Handle {
     /// Waits for messages of one queue. If the future is dropped, the receiver counts as disconnected: messages that were
     /// leased to it but not returned are released, and no failure is counted.
     pub async fn receive(&self, call: ReceiveCall) -> Result<Deliveries, CallError> {
+        self.receive_into(None, call).await.map_err(|failed| failed.error)
+    }
+
+    /// The same, but it waits while its reply does not fit into `room`, for as long as the room's patience lasts.
+    pub async fn receive_into(
+        &self,
+        room: Option<Arc<dyn ReplyRoom>>,
+        call: ReceiveCall,
+    ) -> Result<Deliveries, ReceiveError> {
         let command = Command::Receive(call.receive.clone());
         let (shared, _) = self.may(&command, Patience { repeat: call.repeat, timeout: call.wait }).await?;
         let when_done = self.observe(&command);
         let received = tokio::select! {
             biased;
-            received = shared.receive(self.source, self.room.clone(), ReceiveCall { id: self.counted(call.id), ..call }) => received,
-            denied = self.until_denied(&command) => Err(denied),
+            received = shared.receive(self.source, room, ReceiveCall { id: self.counted(call.id), ..call }) => received,
+            denied = self.until_denied(&command) => Err(denied.into()),
         };
         if let Some(when_done) = when_done {
-            when_done(received.as_ref().map(Outcome::Received));
+            when_done(received.as_ref().map(Outcome::Received).map_err(|failed| &failed.error));
         }
         received
     }

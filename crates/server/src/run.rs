@@ -274,6 +274,7 @@ fn node_config(config: &Config, identity: &Identity) -> NodeConfig {
         quorum_loss_probe_ms: defaults.quorum_loss_probe_ms.max(config.election_timeout_max.as_ms().saturating_mul(2)),
         log_retention_bytes: config.log_retention_bytes.0,
         log_retention_age_ms: config.log_retention_age.as_ms(),
+        max_body_bytes: usize::try_from(config.max_body_bytes.0).unwrap_or(usize::MAX),
         proposal_queue_bytes: usize::try_from(config.proposal_queue_bytes.0).unwrap_or(usize::MAX),
         flush_bytes: config.flush_bytes.0,
         flush_age_ms: config.flush_age.as_ms(),

@@ -28,7 +28,7 @@ use super::spent::{Connection, Spent, SpentStreams};
 use super::transaction::{Transactions, Which};
 use super::work::{How, Lease, Take, Taken, Work, lease_ms, queue};
 use crate::status::Refusal;
-use crate::transport::{Outbox, Requests, Share};
+use crate::transport::{Held, Requests, Share};
 
 /// The metadata of a poll that has the lease, in seconds.
 const VISIBILITY: &str = "visibility_seconds";
@@ -46,9 +46,8 @@ pub(super) struct Downstream {
     has_polled: bool,
     /// The transactions that this stream has opened.
     own: Vec<String>,
-    answers: Sender<Result<QueuesDownstreamResponse, Status>>,
+    answers: Sender<Result<(QueuesDownstreamResponse, Held), Status>>,
     share: Share,
-    outbox: Outbox,
 }
 
 /// A poll that has ended.
@@ -61,7 +60,7 @@ impl Downstream {
     pub(super) fn new<T>(
         api: &KubemqApi,
         request: &Request<T>,
-        answers: Sender<Result<QueuesDownstreamResponse, Status>>,
+        answers: Sender<Result<(QueuesDownstreamResponse, Held), Status>>,
     ) -> Self {
         Self {
             work: api.work(),
@@ -73,13 +72,7 @@ impl Downstream {
             own: Vec::new(),
             answers,
             share: Share::of(request),
-            outbox: Outbox::default(),
         }
-    }
-
-    /// The unsent answers, for the response.
-    pub(super) fn outbox(&self) -> Outbox {
-        self.outbox.clone()
     }
 
     /// Serves the stream until the client has ended it and everything is answered. Then all that is not settled goes back.
@@ -179,8 +172,9 @@ impl Downstream {
     }
 
     async fn answer(&self, answer: QueuesDownstreamResponse) {
+        let held = self.share.hold_anyway(answer.encoded_len());
         // If the client is gone, the stream ends next.
-        let _ = self.answers.send(Ok(answer)).await;
+        let _ = self.answers.send(Ok((answer, held))).await;
     }
 
     /// Answers a poll, and opens its transaction.
@@ -210,7 +204,6 @@ impl Downstream {
         }
         answer.transaction_complete = auto_ack;
         answer.messages = taken.into_iter().map(|taken| taken.message).collect();
-        self.outbox.put(self.share.hold_anyway(answer.encoded_len()));
         self.answer(answer).await;
     }
 
@@ -307,12 +300,13 @@ async fn poll(work: Work, share: Share, sdk: Sdk, request: QueuesDownstreamReque
             max: request.max_items,
             wait: poll.wait(),
             deadline: None,
+            is_patient: poll.has_place(),
             share: share.clone(),
             auto_ack: request.auto_ack,
             lease_ms,
             worker: request.client_id.clone(),
         };
-        let taken = work.take(take).await?;
+        let taken = work.take(take).await?.ok_or(TOO_MANY_POLLS)?;
         if poll.is_refused(&taken) { Err(TOO_MANY_POLLS.to_owned()) } else { Ok(taken) }
     };
     let taken = taking.await;

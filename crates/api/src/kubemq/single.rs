@@ -12,7 +12,7 @@ use tonic::Status;
 
 use super::work::{How, Lease, Take, Work, lease_ms, queue};
 use super::{message, seconds};
-use crate::transport::{Outbox, Requests, Share};
+use crate::transport::{self, Requests, Share};
 
 /// The lease if the client gives none.
 const VISIBILITY: i32 = 60;
@@ -27,10 +27,14 @@ struct Held {
 /// Serves a stream until its message is settled.
 pub(super) async fn serve(
     work: Work,
-    (share, outbox): (Share, Outbox),
+    share: Share,
     mut incoming: Requests<StreamQueueMessagesRequest>,
-    answers: Sender<Result<StreamQueueMessagesResponse, Status>>,
+    answers: Sender<Result<(StreamQueueMessagesResponse, transport::Held), Status>>,
 ) {
+    let send = |answer: StreamQueueMessagesResponse| {
+        let unsent = share.hold_anyway(answer.encoded_len());
+        answers.send(Ok((answer, unsent)))
+    };
     let mut held: Option<Held> = None;
     loop {
         let ends = held.as_ref().map(|held| held.ends);
@@ -39,7 +43,7 @@ pub(super) async fn serve(
             biased;
             () = sleep_until(ends.unwrap_or_else(|| work.queue.handle.now())), if ends.is_some() => {
                 let over = refused("", Type::ReceiveMessage, "Error 129: current visibility timer expired".to_owned());
-                let _ = answers.send(Ok(over)).await;
+                let _ = send(over).await;
                 // The lease is over, too.
                 return;
             }
@@ -67,8 +71,7 @@ pub(super) async fn serve(
             Ok(message) => StreamQueueMessagesResponse { message, ..reply(&id, kind) },
             Err(error) => refused(&id, kind, error),
         };
-        outbox.put(share.hold_anyway(answer.encoded_len()));
-        let _ = answers.send(Ok(answer)).await;
+        let _ = send(answer).await;
         if !goes_on {
             return;
         }
@@ -109,11 +112,12 @@ async fn carry_out(
             share: share.clone(),
             wait,
             deadline: None,
+            is_patient: true,
             auto_ack: false,
             lease_ms,
             worker: client_id,
         };
-        let taken = work.take(take).await?.pop();
+        let taken = work.take(take).await?.and_then(|mut taken| taken.pop());
         let taken = taken.ok_or("Error 138: no new message in queue, wait time expired")?;
         let ends = work.queue.handle.now() + Duration::from_millis(taken.remaining_ms);
         *held = Some(Held { lease: taken.lease, sequence: taken.sequence, ends });

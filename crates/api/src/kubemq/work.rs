@@ -46,6 +46,8 @@ pub(super) struct Take {
     pub(super) wait: Duration,
     /// The deadline of the call, if it has one.
     pub(super) deadline: Option<Duration>,
+    /// Whether it waits for room without a limit, as a stream does.
+    pub(super) is_patient: bool,
     /// Whether they are done as they are taken.
     pub(super) auto_ack: bool,
     /// The lease; 0: the queue's.
@@ -222,9 +224,9 @@ impl Work {
         }
     }
 
-    /// Takes messages as soon as there is one. Without any, it waits as long as it was told.
-    pub(super) async fn take(&self, take: Take) -> Result<Vec<Taken>, String> {
-        let Take { channel, max, share, wait, deadline, auto_ack, lease_ms, worker } = take;
+    /// Takes messages as soon as there is one. Without any, it waits as long as it was told. `None`: the client made no room for them.
+    pub(super) async fn take(&self, take: Take) -> Result<Option<Vec<Taken>>, String> {
+        let Take { channel, max, share, wait, deadline, is_patient, auto_ack, lease_ms, worker } = take;
         let most = u32::try_from(limits::BATCH).unwrap_or(u32::MAX);
         let mut receive = Receive {
             queues: vec![queue(&channel)?],
@@ -238,19 +240,22 @@ impl Work {
         loop {
             let spent = self.queue.handle.now().duration_since(begun);
             let (left, deadline) = (wait.saturating_sub(spent), deadline.map(|all| all.saturating_sub(spent)));
+            // An ack at once needs room for the largest answer, but a lease only for its own.
+            receive.auto_ack &= share.fits(usize::MAX);
             match self.receive(&share, receive.clone(), left.min(WAIT), deadline).await {
                 // These were leased in place of an ack at once.
-                Ok(taken) if auto_ack && !receive.auto_ack && !taken.is_empty() => {
+                Ok(Some(taken)) if auto_ack && !receive.auto_ack && !taken.is_empty() => {
                     let _held = share.hold_anyway(taken.iter().map(|taken| taken.message.encoded_len()).sum());
                     let leases: Vec<Lease> = taken.iter().map(|taken| taken.lease.clone()).collect();
                     self.settle(&leases, &How::Ack).await?;
                     let done = |taken: Taken| Taken { lease: Lease { token: Bytes::new(), ..taken.lease }, ..taken };
-                    return Ok(taken.into_iter().map(done).collect());
+                    return Ok(Some(taken.into_iter().map(done).collect()));
                 }
-                Ok(taken) if !taken.is_empty() || left <= WAIT => return Ok(taken),
-                Ok(_) => {}
+                Ok(Some(taken)) if !taken.is_empty() || left <= WAIT => return Ok(Some(taken)),
+                Ok(Some(_)) => {}
+                Ok(None) if is_patient || self.queue.handle.now() < begun + wait => sleep(AGAIN).await,
+                Ok(None) => return Ok(None),
                 Err(refusal) if refusal.code == Code::Unavailable && left > AGAIN => sleep(AGAIN).await,
-                Err(refusal) if refusal.is_for_unread() && self.queue.handle.now() < begun + wait => sleep(AGAIN).await,
                 // The limits of a dependency count leases.
                 Err(refusal) if receive.auto_ack && refusal.is_about("auto_ack") => receive.auto_ack = false,
                 Err(refusal) => return Err(refusal.message),
@@ -264,11 +269,11 @@ impl Work {
         receive: Receive,
         wait: Duration,
         deadline: Option<Duration>,
-    ) -> Result<Vec<Taken>, Refusal> {
+    ) -> Result<Option<Vec<Taken>>, Refusal> {
         let auto_create = self.queue.waits_for_queues(&receive, TIMEOUT).await?;
         let call = ReceiveCall { receive, id: None, repeat: false, wait, auto_create };
         let received = receiving::receive(&self.queue.handle, share, call, deadline).await?;
-        Ok(received.deliveries.into_iter().map(message::taken).collect())
+        Ok(received.map(|received| received.deliveries.into_iter().map(message::taken).collect()))
     }
 
     /// Takes all messages that wait now, for good. Returns how many.
@@ -287,11 +292,12 @@ impl Work {
                 share: Share::default(),
                 wait: Duration::ZERO,
                 deadline: None,
+                is_patient: false,
                 auto_ack: true,
                 lease_ms: 0,
                 worker,
             };
-            match self.take(take).await?.len() {
+            match self.take(take).await?.ok_or_else(|| Refusal::unread_answers().message)?.len() {
                 0 => break,
                 taken => count += taken as u64,
             }
@@ -363,10 +369,10 @@ impl Work {
     }
 
     /// Gives messages back that no client has seen. Nothing is counted.
-    pub(super) fn give_back(&self, taken: &[Taken]) {
+    pub(super) fn give_back<'t>(&self, taken: impl IntoIterator<Item = &'t Taken>) {
         self.queue
             .handle
-            .give_back(taken.iter().map(|taken| taken.lease.token.clone()).filter(|token| !token.is_empty()));
+            .give_back(taken.into_iter().map(|taken| taken.lease.token.clone()).filter(|token| !token.is_empty()));
     }
 }
 

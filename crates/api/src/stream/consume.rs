@@ -192,8 +192,7 @@ impl Consuming {
             let reserved = self.credits.min(started.max);
             self.credits -= reserved;
             self.reserved += reserved;
-            let max_bytes = self.share.max_bytes(started.max_bytes);
-            let receive = Receive { max: reserved, max_bytes, ..started.clone() };
+            let receive = Receive { max: reserved, ..started.clone() };
             let (api, share) = (self.api.clone(), self.share.clone());
             self.receives.push(Box::pin(async move {
                 // If this node does not know, the receive itself will fail with the reason.
@@ -203,7 +202,7 @@ impl Consuming {
                 let call = ReceiveCall { receive, id: None, repeat: false, wait: poll.wait(), auto_create };
                 let result = match receiving::with_patience(&api.handle, &share, call, poll.wait() + ROOM_GRACE).await {
                     Ok(found) if poll.is_refused(&found.deliveries) => Err(CallError::Overloaded { queued_bytes: 0 }),
-                    result => result,
+                    result => result.map_err(|failed| failed.error),
                 };
                 Received { reserved, begun, result }
             }));
@@ -249,11 +248,6 @@ impl Consuming {
                 | Unavailable::NotFinalized { .. },
             ) => {
                 self.end(Ending::failed(Refusal::from(why)));
-            }
-            // It would only lease the same messages again, and keep them from other workers.
-            CallError::Overloaded { .. } | CallError::Unknown if !self.share.fits(usize::MAX) => {
-                let share = self.share.clone();
-                self.unread = Some(Box::pin(async move { share.room_for(usize::MAX).await }));
             }
             // There will be a leader, or room. If a receive with an unknown outcome has leased messages, they come back
             // when their leases expire.

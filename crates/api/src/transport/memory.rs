@@ -14,9 +14,12 @@ use ticketrail_core::limits;
 use ticketrail_node::call::{ROOM_GRACE, Requester};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
+use super::ReadTurn;
 use super::buffers::{Buffers, Pressure};
+use crate::call;
 use crate::status::Refusal;
 
 /// The long polls, and the streams, that all requesters share equally however short memory is. They take about 22 MiB.
@@ -296,18 +299,32 @@ impl Share {
     }
 
     /// Lets a call that may have a large answer wait a little while the client has too many unread answers, and then refuses it.
-    pub(crate) async fn check(&self, timeout: Duration) -> Result<(), Refusal> {
-        self.wait_for_room(1, ROOM_GRACE.min(timeout / 2)).await
+    /// The wait is taken off the request's deadline, and other reads get its turn meanwhile.
+    pub(crate) async fn check<T>(&self, request: &mut Request<T>, now: impl Fn() -> Instant) -> Result<(), Refusal> {
+        if self.has_room() {
+            return Ok(());
+        }
+        let (begun, longest) = (now(), ROOM_GRACE.min(call::timeout(request.metadata()) / 2));
+        let turn = request.extensions().get::<ReadTurn>().cloned().unwrap_or_default();
+        while !self.has_room() {
+            turn.give_away();
+            self.wait_for_room(longest.saturating_sub(now() - begun)).await?;
+            turn.take(self).await;
+        }
+        if let Some(deadline) = call::deadline(request.metadata()) {
+            request.set_timeout(deadline.saturating_sub(now() - begun));
+        }
+        Ok(())
     }
 
-    /// Waits until so many `bytes` fit, for at most so long. Meanwhile the call counts as a long poll.
-    pub(crate) async fn wait_for_room(&self, bytes: usize, longest: Duration) -> Result<(), Refusal> {
-        if self.fits(bytes) {
+    /// Waits until another answer may start, for at most so long. Meanwhile the call counts as a long poll.
+    pub(crate) async fn wait_for_room(&self, longest: Duration) -> Result<(), Refusal> {
+        if self.has_room() {
             return Ok(());
         }
         let _place = self.receive().ok_or_else(Refusal::unread_answers)?;
         // Boxed, because few calls get here.
-        Box::pin(tokio::time::timeout(longest, self.room_for(bytes))).await.map_err(|_| Refusal::unread_answers())
+        Box::pin(tokio::time::timeout(longest, self.room())).await.map_err(|_| Refusal::unread_answers())
     }
 
     /// An answer that counts until it is sent.
@@ -340,22 +357,11 @@ impl Share {
         }
     }
 
-    /// The `max_bytes` for a receive that has `asked` for so many. 0 stands for the default in both.
-    pub(crate) fn max_bytes(&self, asked: u64) -> u64 {
-        let small = limits::SMALL_ANSWER_BYTES as u64;
-        if self.allows_large_answer() || (1..small).contains(&asked) { asked } else { small }
-    }
-
     /// Waits until another answer may start.
     pub(crate) async fn room(&self) {
-        self.room_for(1).await;
-    }
-
-    /// Waits until an answer of this size may start.
-    pub(crate) async fn room_for(&self, bytes: usize) {
         loop {
             let sent = self.0.room.notified();
-            if self.fits(bytes) {
+            if self.has_room() {
                 return;
             }
             // An answer on another connection may make room too, and that does not wake this one.

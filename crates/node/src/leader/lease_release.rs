@@ -1,6 +1,7 @@
 //! Releases messages that were leased to a receiver which has disconnected. They are ready again at once, and no failure is
 //! counted. Singletons are released in the same way.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,8 +12,8 @@ use ticketrail_core::reply::{Handle, SingletonLease};
 use ticketrail_core::{Command, RequestId, limits};
 use tokio::sync::Notify;
 
-use crate::leader::in_flight::InFlight;
-use crate::leader::proposal_queue::{PendingRequest, ProposalQueue};
+use crate::leader::in_flight::{InFlight, RequestKey, key_of};
+use crate::leader::proposal_queue::{PendingRequest, ProposalQueue, ReplyReceiver};
 use crate::raft::consensus::AppliedState;
 use crate::system::broken::Broken;
 
@@ -25,6 +26,8 @@ pub(crate) struct LeaseReleases {
     queue: Arc<ProposalQueue>,
     in_flight: Arc<InFlight>,
     broken: Arc<Broken>,
+    /// The requests whose leases only their first attempt has, which has not handed them out yet.
+    claims: Mutex<BTreeSet<RequestKey>>,
     /// Tokens of leases that another node granted. They are released through the leader.
     tokens: Mutex<Vec<Bytes>>,
     singletons: Mutex<Vec<ReleaseSingleton>>,
@@ -46,6 +49,7 @@ impl LeaseReleases {
             queue,
             in_flight,
             broken,
+            claims: Mutex::default(),
             tokens,
             singletons,
             given: Notify::new(),
@@ -55,19 +59,25 @@ impl LeaseReleases {
 
     /// Proposes to release leases that this node granted to the request `id`. If the proposal is lost, the leases expire,
     /// which counts as a failure. If a repeat of the request is in flight, it gets the leases instead.
-    pub(crate) fn release(&self, id: Option<RequestId>, handles: Vec<Handle>) {
+    pub(crate) fn release(&self, id: Option<RequestId>, handles: Vec<Handle>) -> Option<ReplyReceiver> {
         let tokens = self.tokens_of(id, handles);
         if tokens.is_empty() {
-            return;
+            return None;
         }
         tracing::debug!(count = tokens.len(), "releases the leases of a receiver that has gone");
-        let (pending, _) = PendingRequest::own(commit(tokens));
+        let (pending, waiting) = PendingRequest::own(commit(tokens));
         self.queue.push_own(vec![pending]);
+        Some(waiting)
     }
 
-    /// The same through the leader, for leases so old that this node may lead no longer.
-    pub(crate) fn release_through_leader(&self, id: Option<RequestId>, handles: Vec<Handle>) {
-        self.give_back(self.tokens_of(id, handles));
+    /// Notes that the first attempt of a request has its leases.
+    pub(crate) fn claim(&self, id: &RequestId) {
+        self.claims.lock().insert(key_of(id));
+    }
+
+    /// Ends that claim. Returns false if it has ended already, as it does when a repeat gets the leases.
+    pub(crate) fn end_claim(&self, id: &RequestId) -> bool {
+        self.claims.lock().remove(&key_of(id))
     }
 
     fn tokens_of(&self, id: Option<RequestId>, handles: Vec<Handle>) -> Vec<Bytes> {

@@ -14,7 +14,7 @@ use tokio::sync::{Notify, oneshot};
 
 use self::fair_queue::{CALLER_IN_FLIGHT_BYTES, Class, FairQueue};
 use crate::call::Unavailable;
-use crate::call::room::{Room, needed_for};
+use crate::call::room::{Room, shrink};
 use crate::call::sessions::Slot;
 use crate::leader::in_flight::Reservation;
 
@@ -79,6 +79,7 @@ pub(crate) struct PendingRequest {
     pub(crate) reply: oneshot::Sender<RequestOutcome>,
     own: bool,
     room: Option<Room>,
+    tries_small: bool,
     /// The most bytes that it acks and returns at once.
     taking: usize,
     /// The most that the request may cost. It decides what fits into an entry.
@@ -103,13 +104,26 @@ pub(crate) struct ReplySender {
     pub(crate) reply: oneshot::Sender<RequestOutcome>,
     /// Without room, the request is withdrawn instead of proposed.
     pub(crate) room: Option<Room>,
+    /// Whether room for a small reply is enough.
+    pub(crate) tries_small: bool,
+    /// The largest body that a message of the reply may have.
+    pub(crate) body_bytes: usize,
 }
 
 /// Makes the two ends that carry a request's outcome to its caller.
 pub(crate) fn reply_channel() -> (ReplySender, ReplyReceiver) {
     let (reply, outcome) = oneshot::channel();
     let cancel_state = CancelState::default();
-    (ReplySender { cancel_state: cancel_state.clone(), reply, room: None }, ReplyReceiver { cancel_state, outcome })
+    (
+        ReplySender {
+            cancel_state: cancel_state.clone(),
+            reply,
+            room: None,
+            tries_small: false,
+            body_bytes: limits::BODY_BYTES,
+        },
+        ReplyReceiver { cancel_state, outcome },
+    )
 }
 
 impl PendingRequest {
@@ -130,10 +144,11 @@ impl PendingRequest {
         reservation: Option<Reservation>,
     ) -> Self {
         let cost = Cost::of(&request);
-        let ReplySender { cancel_state, reply, room } = reply_channel;
+        let ReplySender { cancel_state, reply, room, tries_small, body_bytes } = reply_channel;
         Self {
-            taking: taking_of(&request),
+            taking: taking_of(&request, body_bytes),
             room,
+            tries_small,
             request,
             repeat,
             doubted: false,
@@ -165,12 +180,8 @@ impl PendingRequest {
 
     /// Whether it is to be proposed. If its caller has no room for the reply, this withdraws it.
     fn is_wanted(&self) -> bool {
-        let lacks_room = || {
-            self.room
-                .as_ref()
-                .zip(receive_of(&self.request))
-                .is_some_and(|(room, receive)| !room.fits(needed_for(receive)))
-        };
+        let needed = if self.tries_small { 1 } else { usize::MAX };
+        let lacks_room = || self.room.as_ref().is_some_and(|room| !room.fits(needed));
         self.own || !(self.reply.is_closed() || (lacks_room() && self.cancel_state.withdraw()))
     }
 
@@ -194,14 +205,14 @@ fn receive_of(request: &Request) -> Option<&Receive> {
 /// The most bytes that the receives of one entry may ack and return at once. `apply` holds them all in memory.
 const TAKING_BYTES: usize = 32 << 20;
 
-/// The most bytes that a request acks and returns at once, with bodies of up to the default limit.
-fn taking_of(request: &Request) -> usize {
+/// The most bytes that a request acks and returns at once, with bodies of up to `body_bytes`.
+fn taking_of(request: &Request, body_bytes: usize) -> usize {
     match &request.command {
         Some(Command::Receive(receive)) if receive.auto_ack => {
             let asked = usize::try_from(receive.max_bytes).ok().filter(|bytes| *bytes > 0);
-            let messages = (receive.max as usize).saturating_mul(limits::BODY_BYTES);
+            let messages = (receive.max as usize).saturating_mul(body_bytes);
             // One message always fits.
-            asked.unwrap_or(limits::ANSWER_BYTES).min(messages).max(limits::BODY_BYTES)
+            asked.unwrap_or(limits::ANSWER_BYTES).min(messages).max(body_bytes)
         }
         Some(_) | None => 0,
     }
@@ -308,6 +319,9 @@ impl FairQueue {
                 }
             }
             for mut pending in group.into_iter().filter(|pending| pending.cancel_state.take()) {
+                if let Some(Command::Receive(receive)) = &mut pending.request.command {
+                    shrink(receive, pending.room.as_ref());
+                }
                 self.proposed(&mut pending);
                 entry.size = entry.size.plus(&pending);
                 entry.taken.push(pending);

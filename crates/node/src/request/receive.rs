@@ -1,23 +1,23 @@
 //! A long poll, from its arrival to the messages that it returns.
 
+mod acked;
 mod leased;
+mod room;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bytes::Bytes;
-use prost::Message as _;
 use ticketrail_core::admission::strip_name;
-use ticketrail_core::command::{Content, Receive};
-use ticketrail_core::query::{Delivery, dead_letter_info};
+use ticketrail_core::command::Receive;
 use ticketrail_core::reply::{Answered, Received, Taken};
-use ticketrail_core::{Command, Fault, Rejection, Reply, Request, RequestId, Timestamp, limits};
-use tokio::time::{sleep, timeout_at};
+use ticketrail_core::{Command, Rejection, Reply, Request, RequestId, limits};
+use tokio::time::timeout_at;
 
+pub(crate) use self::room::{NoRoom, Polled};
 use crate::call::caller::Source;
-use crate::call::room::{ROOM_EVERY, Room, needed_for};
+use crate::call::room::{Room, shrink};
 use crate::call::sessions::{Slot, is_spoiled};
-use crate::call::{CallError, Deliveries, ReceiveCall, Unavailable};
+use crate::call::{CallError, Deliveries, ReceiveCall, ReceiveError, Unavailable};
 use crate::leader::batching::handles_of;
 use crate::leader::lease_release::LeaseReleases;
 use crate::leader::proposal_queue::{ReplyReceiver, RequestOutcome, reply_channel};
@@ -45,7 +45,7 @@ enum Round {
     /// The wait is over, and nothing was proposed.
     TimedOut,
     /// The receive cannot go on at this node.
-    Ended(Attempt<Deliveries>),
+    Ended(Polled),
 }
 
 /// The least time that a receive gets to find the leader and a session, however short its wait.
@@ -56,6 +56,8 @@ pub(crate) struct LongPoll {
     call: ReceiveCall,
     source: Source,
     room: Option<Room>,
+    /// Whether it is proposed although only a small reply fits.
+    tries_small: bool,
     /// Whether an earlier attempt may have been proposed.
     repeat: bool,
     /// Its slot in a session of this node, unless the caller has given a request id.
@@ -70,12 +72,26 @@ impl LongPoll {
     /// Starts a receive. If `call` has a request id, the id must already have the fingerprint that it keeps at every
     /// node.
     pub(crate) fn new(call: ReceiveCall, begun: Instant) -> Self {
-        Self { repeat: call.repeat, call, source: Source::default(), room: None, slot: None, arrival: None, begun }
+        Self {
+            repeat: call.repeat,
+            call,
+            source: Source::default(),
+            room: None,
+            tries_small: false,
+            slot: None,
+            arrival: None,
+            begun,
+        }
     }
 
     /// The same receive, which waits for `room` for its reply.
     pub(crate) fn within(self, room: Option<Room>) -> Self {
         Self { room, ..self }
+    }
+
+    /// Makes its next attempt a new request, at the end of the line.
+    fn start_over(&mut self) {
+        (self.slot, self.repeat, self.arrival, self.tries_small) = (None, false, None, false);
     }
 
     /// Repeats a receive whose request id is from a session of this node.
@@ -92,7 +108,7 @@ impl Shared {
         source: Source,
         room: Option<Room>,
         mut call: ReceiveCall,
-    ) -> Result<Deliveries, CallError> {
+    ) -> Result<Deliveries, ReceiveError> {
         let _in_progress = Arc::clone(&self.receiving);
         self.ensure_serving()?;
         Self::check_receive(&call.receive)?;
@@ -108,17 +124,37 @@ impl Shared {
         }
         let begun = self.config.clock.now();
         let deadline = begun + call.wait;
-        let mut last = deadline.max(begun + PATIENCE);
         let mut receiving = LongPoll { source, ..LongPoll::new(call, begun) }.within(room);
+        loop {
+            match self.receive_once(&mut receiving, deadline).await? {
+                Ok(found) => {
+                    let leases_ended = found.deliveries.is_empty() && found.reply.is_some();
+                    if !leases_ended || receiving.call.id.is_some() || self.config.clock.now() >= deadline {
+                        return Ok(found);
+                    }
+                    receiving.start_over();
+                }
+                Err(no_room) => self.back_off(&mut receiving, no_room).await?,
+            }
+        }
+    }
+
+    /// Makes attempts until the request has an outcome, or its wait is over.
+    async fn receive_once(
+        self: &Arc<Self>,
+        receiving: &mut LongPoll,
+        deadline: Instant,
+    ) -> Result<Result<Deliveries, NoRoom>, CallError> {
+        let mut last = deadline.max(self.config.clock.now() + PATIENCE);
         let mut route = Route::new(self);
         loop {
             if self.is_cut_off() {
                 return Err(self.no_leader(receiving.repeat));
             }
             let attempt = match route.target() {
-                Target::Local => self.receive_here(&mut receiving, deadline).await,
+                Target::Local => self.receive_here(receiving, deadline).await,
                 Target::Remote(leader) => {
-                    let received = self.in_reach(self.receive_at(leader, &route, &mut receiving, deadline)).await;
+                    let received = self.in_reach(self.receive_at(leader, &route, receiving, deadline)).await;
                     received.unwrap_or_else(|| Attempt::Failed(self.unknown()))
                 }
                 Target::Stopped => return Err(self.no_leader(receiving.repeat)),
@@ -164,12 +200,15 @@ impl Shared {
         route: &Route<'_>,
         receiving: &mut LongPoll,
         deadline: Instant,
-    ) -> Attempt<Deliveries> {
-        if let Err(error) = self.until_room(receiving).await {
-            return Attempt::Failed(error);
+    ) -> Polled {
+        if let Some(ended) = self.until_room_to_forward(receiving).await {
+            return ended;
         }
         let now = self.config.clock.now();
-        let command = Command::Receive(receiving.call.receive.clone());
+        let mut receive = receiving.call.receive.clone();
+        // A leader of 0.3.0 knows nothing of the room.
+        shrink(&mut receive, receiving.room.as_ref());
+        let command = Command::Receive(receive);
         let request = match receiving.call.id {
             Some(id) => Request { id: Some(id), ..Request::anonymous(command) },
             None => {
@@ -184,7 +223,7 @@ impl Shared {
                 Request { id, ..Request::anonymous(command) }
             }
         };
-        let reply_room = receiving.room.clone().map(|room| (receiving.begun + room.patience(), room));
+        let reply_room = receiving.room.clone().map(|room| (receiving.room_by(), room));
         let waits_until = reply_room.as_ref().map_or(deadline, |(by, _)| deadline.max(*by));
         let bound = ForwardLimits {
             leader,
@@ -196,15 +235,11 @@ impl Shared {
         };
         let before = self.config.clock.now().duration_since(receiving.begun);
         let polled = self.poll_at(bound, &request, receiving.repeat, (deadline, receiving.call.auto_create)).await;
-        polled.map(|polled| Attempt::Done(Deliveries { waited: before + polled.waited, ..polled }))
+        polled.map(|polled| Attempt::Done(polled.map(|found| Deliveries { waited: before + found.waited, ..found })))
     }
 
     /// Waits at this node, for as long as it leads or no leader is known.
-    pub(crate) async fn receive_here(
-        self: &Arc<Self>,
-        receiving: &mut LongPoll,
-        deadline: Instant,
-    ) -> Attempt<Deliveries> {
+    pub(crate) async fn receive_here(self: &Arc<Self>, receiving: &mut LongPoll, deadline: Instant) -> Polled {
         if let Err(error) = self.check_seal(receiving.call.id.as_ref(), receiving.repeat) {
             return Attempt::Failed(error);
         }
@@ -233,7 +268,9 @@ impl Shared {
                 }
             };
             let (mut asked, waiting) = reply_channel();
-            asked.room = receiving.room.clone();
+            asked.room = receiving.room_to_propose().cloned();
+            asked.tries_small = receiving.tries_small;
+            asked.body_bytes = self.config.max_body_bytes.max(limits::BODY_BYTES);
             let mut receive = receiving.call.receive.clone();
             if self.disk.is_very_low() {
                 strip_name(&mut receive.worker);
@@ -306,8 +343,8 @@ impl Shared {
                     // Others may have its messages.
                     self.waiting_receives.look_again(queues.into_iter().collect());
                     receiving.slot.take_if(|_| !receiving.repeat);
-                    if let Err(error) = self.until_room(receiving).await {
-                        return Attempt::Failed(error);
+                    if let Some(ended) = self.until_room_to_propose(receiving).await {
+                        return ended;
                     }
                 }
                 // Another attempt with this id got messages while this one waited: they are for both.
@@ -319,25 +356,6 @@ impl Shared {
                 Round::Ended(attempt) => return attempt,
             }
         }
-    }
-
-    /// Waits until the caller has room enough for the receive to be proposed.
-    async fn until_room(&self, receiving: &LongPoll) -> Result<(), CallError> {
-        let Some(room) = &receiving.room else { return Ok(()) };
-        self.until_fits(room, needed_for(&receiving.call.receive), receiving.begun + room.patience()).await
-    }
-
-    async fn until_fits(&self, room: &Room, bytes: usize, by: Instant) -> Result<(), CallError> {
-        while !room.fits(bytes) {
-            if self.is_draining() {
-                return Err(CallError::Unavailable(Unavailable::Draining));
-            }
-            if self.config.clock.now() >= by {
-                return Err(CallError::Overloaded { queued_bytes: self.queue.bytes() });
-            }
-            sleep(ROOM_EVERY).await;
-        }
-        Ok(())
     }
 
     /// Whether `apply` will refuse a receive: one of its queues feeds a saga, or has a dependency although the receive acks at
@@ -388,11 +406,13 @@ impl Shared {
                 Round::Again
             }
             Ok(RequestOutcome::Rejected(Rejection::QueueNotFound(_))) if receiving.call.auto_create => Round::Again,
-            Ok(resolution) => Round::Ended(Attempt::of(resolution, |reply, term| Deliveries {
-                deliveries: Vec::new(),
-                reply: Some(reply),
-                origin: self.origin_of(term),
-                waited: Duration::ZERO,
+            Ok(resolution) => Round::Ended(Attempt::of(resolution, |reply, term| {
+                Ok(Deliveries {
+                    deliveries: Vec::new(),
+                    reply: Some(reply),
+                    origin: self.origin_of(term),
+                    waited: Duration::ZERO,
+                })
             })),
             Err(_) if receiver.waiting.cancel_state.is_withdrawn() => Round::NoRoom,
             // The task that sends the outcome has stopped.
@@ -401,27 +421,19 @@ impl Shared {
     }
 
     /// The answer when the wait is over and there are no messages.
-    fn nothing(&self, in_doubt: bool) -> Attempt<Deliveries> {
+    fn nothing(&self, in_doubt: bool) -> Polled {
         if in_doubt {
             return Attempt::Failed(self.unknown());
         }
         if !self.commits() {
             return Attempt::Failed(CallError::Unavailable(Unavailable::NoQuorum));
         }
-        Attempt::Done(Deliveries { deliveries: Vec::new(), reply: None, origin: self.origin(), waited: Duration::ZERO })
-    }
-
-    /// Returns messages that were acked as they were received. The reply already has their bodies.
-    fn deliver_acked(&self, reply: Reply, taken: Vec<Taken>, term: u64) -> Attempt<Deliveries> {
-        match taken.into_iter().map(delivery_of).collect::<Result<_, _>>() {
-            Ok(deliveries) => Attempt::Done(Deliveries {
-                deliveries,
-                reply: Some(reply),
-                origin: self.origin_of(term),
-                waited: Duration::ZERO,
-            }),
-            Err(fault) => Attempt::Failed(self.fault(&fault)),
-        }
+        Attempt::Done(Ok(Deliveries {
+            deliveries: Vec::new(),
+            reply: None,
+            origin: self.origin(),
+            waited: Duration::ZERO,
+        }))
     }
 }
 
@@ -434,37 +446,6 @@ fn split(mut reply: Reply) -> (Reply, Received) {
         }
         Some(_) | None => (reply, Received::default()),
     }
-}
-
-/// A message that was acked as it was received. It has no lease, and so no token.
-fn delivery_of(taken: Taken) -> Result<Delivery, Fault> {
-    let broken = |expected, found: String| Fault::Broken { expected, key: String::new(), found };
-    let Taken { handle, id, queue, enqueued_at_ms, group, content, dead_letter } = taken;
-    let id = id
-        .message_id()
-        .ok_or_else(|| broken("a message's id", format!("its space and priority are {}", id.space_priority)))?;
-    let content = Content::decode(content).map_err(|error| broken("a message's content", error.to_string()))?;
-    Ok(Delivery {
-        id,
-        queue,
-        content,
-        enqueued_at: Timestamp(enqueued_at_ms),
-        token: Bytes::new(),
-        remaining_ms: 0,
-        receive_count: handle.receive_count,
-        failures: handle.failures,
-        dead_letter: dead_letter.as_ref().map(dead_letter_info).transpose()?,
-        group,
-        priority: handle.place.place().map_or(limits::PRIORITY_DEFAULT, |place| place.priority),
-        limited: false,
-        own_limits_only: false,
-        lease_counted: false,
-        holds_key: false,
-        progress: bytes::Bytes::new(),
-        first_enqueued_at: None,
-        // `apply` acks no message of a saga as it is received.
-        saga: None,
-    })
 }
 
 /// A receiver that waits for an outcome. If it disconnects, the leases that it was granted are released: by the

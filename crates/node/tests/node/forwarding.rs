@@ -128,13 +128,13 @@ async fn what_goes_through_a_follower_follows_the_leadership_where_it_is_sent() 
     }
 }
 
-/// Has room only for small replies, and waits for more as long as it may.
+/// Has room when a receive is proposed, but then only for a small reply. It waits for more as long as it may.
 #[derive(Debug)]
 struct SmallRoom;
 
 impl ReplyRoom for SmallRoom {
     fn fits(&self, bytes: usize) -> bool {
-        bytes < 1_000
+        bytes < 1_000 || bytes == usize::MAX
     }
 
     fn patience(&self) -> Duration {
@@ -145,22 +145,27 @@ impl ReplyRoom for SmallRoom {
 }
 
 #[tokio::test]
-async fn leases_that_wait_for_room_are_released_through_the_next_leader() {
+async fn leases_that_find_no_room_are_released_through_the_next_leader() {
     let mut cluster = Cluster::of(3).await;
     cluster.start_all().await;
     let old = cluster.leader().await;
     let handle = cluster.running[&old].node.handle();
-    cluster.enqueue("orders", &[&"x".repeat(2_000)]).await;
-    let cramped = handle.clone().replying_into(std::sync::Arc::new(SmallRoom));
-    let mut receiving = Box::pin(cramped.receive(receive("orders", 1, 0)));
-    let leased = async { while info(&handle, "orders").await.expect("the queue").stats.leased == 0 {} };
+    // It is not polled again before leadership has moved.
+    let mut receiving =
+        Box::pin(handle.receive_into(Some(std::sync::Arc::new(SmallRoom)), receive("orders", 1, 20_000)));
+    let waiting = ticketrail_poll::until("a waiting receive", || handle.status().waiting_receives == 1);
     tokio::select! {
-        ended = &mut receiving => panic!("expected it to wait for room, but got {ended:?}"),
-        () = leased => assert!(futures::poll!(&mut receiving).is_pending()),
+        ended = &mut receiving => panic!("expected it to wait, but got {ended:?}"),
+        () = waiting => {}
     }
+    cluster.enqueue("orders", &[&"x".repeat(2_000)]).await;
+    while info(&handle, "orders").await.expect("the queue").stats.leased == 0 {}
     let to = cluster.places[(old + 1) % 3].disk.identity().node;
     assert_eq!(handle.change_members(MemberChange::TransferLeader(Some(to))).await, Ok(to));
-    assert!(matches!(receiving.await, Err(CallError::Overloaded { .. })));
-    let again = handle.receive(receive("orders", 1, 20_000)).await.expect("a delivery").deliveries;
+    let again = tokio::select! {
+        biased;
+        again = handle.receive(receive("orders", 1, 20_000)) => again.expect("a delivery").deliveries,
+        ended = receiving => panic!("expected it to go on waiting for room, but got {ended:?}"),
+    };
     assert_eq!(again.iter().map(|one| (one.receive_count, one.failures)).collect::<Vec<_>>(), [(2, 0)]);
 }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use ticketrail_proto::kubemq::kubemq_client::KubemqClient;
 use ticketrail_proto::kubemq::{
     QueueMessage, QueueMessagePolicy, QueuesDownstreamRequest, QueuesDownstreamRequestType as Type,
-    QueuesDownstreamResponse, Request, StreamQueueMessagesRequest, StreamRequestType,
+    QueuesDownstreamResponse, ReceiveQueueMessagesRequest, Request, StreamQueueMessagesRequest, StreamRequestType,
 };
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -281,6 +281,52 @@ async fn polls_whose_answers_are_not_read_leave_the_messages_to_others() {
         let taken = take(&mut reader, "orders", 1).await;
         assert_eq!(taken.len(), 1, "expected 30 of 120 messages to be left, but there were {left}");
     }
+
+    // A call is refused with a status. The stream for one message outwaits it, and is served.
+    crate::harness::send(&mut reader, "others", &["one"]).await;
+    let single = StreamQueueMessagesRequest {
+        channel: "others".into(),
+        stream_request_type_data: StreamRequestType::ReceiveMessage.into(),
+        ..Default::default()
+    };
+    let (requests, sent) = mpsc::channel(1);
+    requests.send(single).await.expect("an open stream");
+    let mut answers = greedy.stream_queue_message(ReceiverStream::new(sent)).await.expect("a stream").into_inner();
+    for (is_peak, timeout) in [(false, DEADLINE), (true, Duration::from_secs(4))] {
+        let mut call = tonic::Request::new(ReceiveQueueMessagesRequest {
+            channel: "others".into(),
+            is_peak,
+            ..Default::default()
+        });
+        call.set_timeout(timeout);
+        let refused = tokio::time::timeout(DEADLINE, greedy.receive_queue_messages(call)).await.expect("a status");
+        assert_eq!(refused.expect_err("a refusal").code(), Code::ResourceExhausted);
+    }
     drop(streams);
+    let answer = tokio::time::timeout(DEADLINE, answers.message()).await.expect("an answer in time");
+    let answer = answer.expect("no error").expect("an answer");
+    assert_eq!(answer.message.map(|message| message.body), Some("one".into()), "{}", answer.error);
+    drop((requests, answers));
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn answers_count_until_they_are_sent_also_behind_one_that_is_read() {
+    let server = Server::start().await;
+    let (mut sender, body, http) = (server.queues().await, "x".repeat(1 << 20), server.http());
+    let mut stream = Stream::open(&mut client(&server).await).await;
+    for _ in 0..16 {
+        crate::harness::send(&mut sender, "orders", &[&body]).await;
+        stream.ask(QueuesDownstreamRequest { max_items: 1, ..get("orders", DEADLINE) }).await;
+    }
+    let unsent = async || crate::http::page(&http).await.value("ticketrail_grpc_unsent_bytes", &[]);
+    // The stream's window takes two.
+    until_some("unread answers", async || unsent().await.filter(|bytes| *bytes >= f64::from(14 << 20))).await;
+    for _ in 0..5 {
+        stream.next().await;
+    }
+    let left = unsent().await;
+    assert!(left >= Some(f64::from(7 << 20)), "{left:?}");
+    drop(stream);
     server.stop().await;
 }

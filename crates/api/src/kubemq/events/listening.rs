@@ -43,10 +43,8 @@ struct Listening {
     work: Work,
     receive: Receive,
     channel: Channel,
-    /// Events that were received. The first one goes next.
-    ready: VecDeque<Taken>,
-    /// Counts each of them as unsent.
-    held: VecDeque<Held>,
+    /// Events that were received, each counted as unsent. The first one goes next.
+    ready: VecDeque<(Taken, Held)>,
     /// Events that the transport has got. They are acked once it has sent them.
     given: Vec<Lease>,
     leases: OnTheWay,
@@ -107,7 +105,6 @@ pub(in crate::kubemq) async fn serve(
         receive,
         channel,
         ready: VecDeque::new(),
-        held: VecDeque::new(),
         given: Vec::new(),
         leases: leases.clone(),
         share,
@@ -174,13 +171,19 @@ impl Listening {
         self.share.room().await;
         // If the queue of a subscriber that listens is gone, its presence makes another one.
         let auto_create = !self.channel.is_stored;
-        let call = ReceiveCall { receive: self.receive.clone(), id: None, repeat: false, wait: WAIT, auto_create };
+        // An ack at once needs room for the largest answer, but a lease only for its own.
+        let receive =
+            Receive { auto_ack: self.receive.auto_ack && self.share.fits(usize::MAX), ..self.receive.clone() };
+        let call = ReceiveCall { receive, id: None, repeat: false, wait: WAIT, auto_create };
         match receiving::receive(&self.work.queue.handle, &self.share, call, None).await {
-            Ok(received) => {
-                self.ready = received.deliveries.into_iter().map(|event| self.taken(event)).collect();
-                self.held =
-                    self.ready.iter().map(|event| self.share.hold_anyway(event.message.encoded_len())).collect();
+            Ok(Some(received)) => {
+                for event in received.deliveries {
+                    let taken = self.taken(event);
+                    let held = self.share.hold_anyway(taken.message.encoded_len());
+                    self.ready.push_back((taken, held));
+                }
             }
+            Ok(None) => sleep(AGAIN).await,
             Err(refusal) if passes(&refusal) => sleep(AGAIN).await,
             Err(refusal) => return Err(refusal),
         }
@@ -202,12 +205,10 @@ impl Listening {
     }
 
     /// Gives an event to the transport.
-    fn give(&mut self, Taken { lease, message, .. }: Taken) -> EventReceive {
+    fn give(&mut self, (Taken { lease, message, .. }, held): (Taken, Held)) -> EventReceive {
         let event = event(&message.channel.clone(), message);
-        if let Some(held) = self.held.pop_front() {
-            self.outbox.put(held);
-        }
-        // An event that is not stored was acked as it was received.
+        self.outbox.put(held);
+        // An event that was acked as it was received has no token.
         if !lease.token.is_empty() {
             self.leases.add([lease.token.clone()]);
             self.given.push(lease);
@@ -218,7 +219,7 @@ impl Listening {
 
 impl Drop for Listening {
     fn drop(&mut self) {
-        self.work.give_back(self.ready.make_contiguous());
+        self.work.give_back(self.ready.iter().map(|(taken, _)| taken));
     }
 }
 

@@ -23,9 +23,7 @@ fn many_connections_that_do_not_read_leave_room_for_small_answers_and_for_other_
     let unread: Vec<_> = (0..1_000).filter_map(|_| hold(1, 4 << 20)).collect();
     assert_eq!((unread.len(), memory.unsent_bytes()), (96, 384 << 20));
     assert!(hold(1, limits::SMALL_ANSWER_BYTES).is_some() && hold(2, 4 << 20).is_some());
-    let max_bytes =
-        |host: u8| [0, 9, 1 << 20].map(|asked| memory.share(Some([10, 0, 0, host].into())).max_bytes(asked));
-    assert_eq!([max_bytes(1), max_bytes(2)], [[64 << 10, 9, 64 << 10], [0, 9, 1 << 20]]);
+    assert_eq!([1, 2].map(|host| memory.share(Some([10, 0, 0, host].into())).fits(usize::MAX)), [false, true]);
 }
 
 #[test]
@@ -44,13 +42,16 @@ fn neither_many_connections_nor_many_addresses_get_large_answers_without_end() {
 
 #[tokio::test(start_paused = true)]
 async fn a_call_waits_for_a_client_that_reads_and_is_refused_otherwise() {
-    let (share, timeout) = (Share::default(), Duration::from_secs(10));
+    let (share, mut request) = (Share::default(), Request::new(()));
+    request.set_timeout(Duration::from_secs(10));
     let held = share.hold(limits::UNSENT_BYTES).expect("room");
-    assert!(share.check(timeout).await.is_err());
-    let mut checking = Box::pin(share.check(timeout));
+    assert!(share.check(&mut request, Instant::now).await.is_err());
+    let mut checking = Box::pin(share.check(&mut request, Instant::now));
     assert!(futures::poll!(&mut checking).is_pending());
+    tokio::time::advance(Duration::from_secs(3)).await;
     drop(held);
     assert!(checking.await.is_ok());
+    assert_eq!(call::timeout(request.metadata()), Duration::from_millis(6_900), "expected the wait to count");
 }
 
 #[tokio::test]

@@ -352,6 +352,17 @@ fn an_entry_is_closed_by_what_its_receives_may_ack_at_once() {
 }
 
 #[test]
+fn with_larger_bodies_an_entry_has_fewer_receives_that_ack_at_once() {
+    let queue = ProposalQueue::new(usize::MAX);
+    let (senders, _waiting): (Vec<_>, Vec<_>) = (0..20).map(|_| reply_channel()).unzip();
+    for sender in senders {
+        let sender = ReplySender { body_bytes: 4 << 20, ..sender };
+        queue.push_own(vec![PendingRequest::new(taking(1, None).0.request, false, sender, None, None)]);
+    }
+    assert_eq!(queue.take().len(), 8);
+}
+
+#[test]
 fn a_receive_without_room_is_withdrawn_unless_it_may_be_in_the_log() {
     let queue = ProposalQueue::new(usize::MAX);
     let with = |has_room: bool| taking(1, Some(TestRoom::with(if has_room { usize::MAX } else { 0 })));

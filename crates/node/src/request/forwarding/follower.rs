@@ -28,11 +28,12 @@ use self::stream::{LeaderStream, attempt};
 use super::{longest_silence, wire};
 use crate::call::caller::{Caller, count_down, room_for};
 use crate::call::room::{self, ROOM_EVERY};
-use crate::call::{CallError, Deliveries, Done, Unavailable};
+use crate::call::{CallError, Done, Unavailable};
 use crate::peer::connections::{MESSAGE_BYTES, PeerChannel, Peers};
 use crate::raft::consensus::RaftStatus;
 use crate::request::attempt::Attempt;
 use crate::request::read::ReadPoint;
+use crate::request::receive::Polled;
 use crate::request::shared::Shared;
 use crate::system::clock::Instant;
 
@@ -182,7 +183,8 @@ impl ForwardingClient {
         self.up.send_modify(|count| *count += 1);
     }
 
-    async fn drained(&self) {
+    /// Ends when this node closes its receives.
+    pub(crate) async fn drained(&self) {
         let mut draining = self.draining.subscribe();
         // The sender belongs to `self`, so this cannot fail.
         let _ = draining.wait_for(|draining| *draining).await;
@@ -270,7 +272,7 @@ impl Shared {
         request: &Request,
         repeat: bool,
         (deadline, auto_create): (Instant, bool),
-    ) -> Attempt<Deliveries> {
+    ) -> Polled {
         let leader = bound.leader;
         let (caller, request) = (Caller::of(request.id.as_ref()), wire::encode_request(request));
         let room_by = bound.reply_room.as_ref().map(|(_, by)| *by);

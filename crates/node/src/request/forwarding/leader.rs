@@ -13,7 +13,6 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
-use prost::Message as _;
 use ticketrail_core::reply::Invalid;
 use ticketrail_core::{Command, Rejection, limits};
 use ticketrail_proto::raft::{
@@ -27,12 +26,12 @@ use tonic::{Request, Response, Status, Streaming};
 use super::room::FollowerRoom;
 use super::{sign_of_life, wire};
 use crate::call::room::{ROOM_GRACE, Room};
-use crate::call::{CallError, Deliveries, Done, ReceiveCall};
+use crate::call::{CallError, Done, ReceiveCall};
 use crate::membership::ForwardReplies;
 use crate::peer::connections::MESSAGE_BYTES;
 use crate::raft::consensus::Role;
 use crate::request::attempt::{Attempt, Target};
-use crate::request::receive::LongPoll;
+use crate::request::receive::{LongPoll, Polled};
 use crate::request::shared::Shared;
 use crate::system::clock::Instant;
 
@@ -327,26 +326,17 @@ fn patience_of(poll: &pb::Poll) -> Duration {
 }
 
 async fn poll_for(shared: Arc<Shared>, poll: pb::Poll, room: Room) -> Outcome {
-    let attempt = receive_for(&shared, poll, room).await;
-    let tokens = match &attempt {
-        Attempt::Done(deliveries) => deliveries.deliveries.iter().map(|delivery| delivery.token.clone()).collect(),
-        Attempt::Rejected(_) | Attempt::Elsewhere(_) | Attempt::InDoubt | Attempt::Failed(_) => Vec::new(),
-    };
-    let outcome = wire::of_deliveries(attempt);
-    let size = match &outcome {
-        Outcome::Polled(polled) => polled.encoded_len(),
-        Outcome::Replied(_) | Outcome::Workers(_) | Outcome::ReadAt(_) | Outcome::Refused(_) => 0,
-    };
+    let outcome = wire::of_deliveries(receive_for(&shared, poll, room).await);
+    let size = outcome.encoded_len();
     if size + ENVELOPE > MESSAGE_BYTES {
-        shared.releases.give_back(tokens);
+        shared.releases.give_back(wire::tokens(outcome));
         let reason = format!("expected messages of at most {MESSAGE_BYTES} bytes together, but got {size}");
-        let refused: Attempt<Deliveries> = Attempt::Rejected(invalid("max_bytes", reason));
-        return wire::of_deliveries(refused);
+        return wire::of_deliveries(Attempt::Rejected(invalid("max_bytes", reason)));
     }
     outcome
 }
 
-async fn receive_for(shared: &Arc<Shared>, poll: pb::Poll, room: Room) -> Attempt<Deliveries> {
+async fn receive_for(shared: &Arc<Shared>, poll: pb::Poll, room: Room) -> Polled {
     if let Some(refused) = not_here(shared) {
         return refused;
     }

@@ -15,6 +15,7 @@ use crate::call::{CallError, Deliveries, Done, Origin, Unavailable};
 use crate::request::attempt::Attempt;
 use crate::request::forwarding::follower::millis;
 use crate::request::read::ReadPoint;
+use crate::request::receive::{NoRoom, Polled};
 
 /// Encodes a request for the leader.
 pub(super) fn encode_request(request: &Request) -> Bytes {
@@ -39,12 +40,26 @@ pub(super) fn of_done(attempt: Attempt<Done>) -> Outcome {
 }
 
 /// Encodes the outcome of a poll for a follower.
-pub(super) fn of_deliveries(attempt: Attempt<Deliveries>) -> Outcome {
-    outcome(attempt, |Deliveries { deliveries, reply, origin, waited }| {
-        let reply = reply.map(|reply| reply.encode_to_vec().into());
-        let messages = deliveries.into_iter().map(of_delivery).collect();
-        Outcome::Polled(pb::Polled { reply, term: origin.term, messages, waited_ms: millis(waited) })
+pub(super) fn of_deliveries(attempt: Polled) -> Outcome {
+    outcome(attempt, |polled| match polled {
+        Ok(Deliveries { deliveries, reply, origin, waited }) => Outcome::Polled(pb::Polled {
+            reply: reply.map(|reply| reply.encode_to_vec().into()),
+            term: origin.term,
+            messages: deliveries.into_iter().map(of_delivery).collect(),
+            waited_ms: millis(waited),
+            honours_pauses: true,
+        }),
+        Err(no_room) => of_no_room(no_room),
     })
+}
+
+pub(super) fn of_no_room(no_room: NoRoom) -> Outcome {
+    let no_room = match no_room {
+        NoRoom::Waited => pb::NoRoom::default(),
+        NoRoom::Released => pb::NoRoom { tokens: Vec::new(), released: true },
+        NoRoom::Leased(tokens) => pb::NoRoom { tokens, released: false },
+    };
+    Outcome::Refused(pb::Refused { why: Some(Why::OverloadedBytes(0)), no_room: Some(no_room) })
 }
 
 /// Encodes a read point for a follower.
@@ -95,7 +110,7 @@ pub(super) fn unknown() -> Outcome {
 }
 
 fn refused(why: Why) -> Outcome {
-    Outcome::Refused(pb::Refused { why: Some(why) })
+    Outcome::Refused(pb::Refused { why: Some(why), no_room: None })
 }
 
 /// Decodes the leader's answer to a command.
@@ -113,9 +128,9 @@ pub(super) fn to_done(node: u64, outcome: Outcome) -> Attempt<Done> {
 }
 
 /// Decodes the leader's answer to a poll.
-pub(super) fn to_deliveries(node: u64, outcome: Outcome) -> Attempt<Deliveries> {
+pub(super) fn to_deliveries(node: u64, outcome: Outcome) -> Polled {
     match outcome {
-        Outcome::Polled(pb::Polled { reply, term, messages, waited_ms }) => {
+        Outcome::Polled(pb::Polled { reply, term, messages, waited_ms, .. }) => {
             let read = || -> Result<Deliveries, String> {
                 let reply = reply.map(Reply::decode).transpose().map_err(|error| error.to_string())?;
                 let deliveries = messages.into_iter().map(to_delivery).collect::<Result<_, _>>()?;
@@ -123,9 +138,16 @@ pub(super) fn to_deliveries(node: u64, outcome: Outcome) -> Attempt<Deliveries> 
                 Ok(Deliveries { deliveries, reply, origin: Origin { node, term }, waited })
             };
             match read() {
-                Ok(deliveries) => Attempt::Done(deliveries),
+                Ok(deliveries) => Attempt::Done(Ok(deliveries)),
                 Err(error) => unreadable(&error),
             }
+        }
+        Outcome::Refused(pb::Refused { no_room: Some(pb::NoRoom { tokens, released }), .. }) => {
+            Attempt::Done(Err(match (released, tokens.is_empty()) {
+                (true, _) => NoRoom::Released,
+                (false, true) => NoRoom::Waited,
+                (false, false) => NoRoom::Leased(tokens),
+            }))
         }
         Outcome::Refused(refused) => to_refusal(refused),
         Outcome::Replied(_) | Outcome::Workers(_) | Outcome::ReadAt(_) => {
@@ -155,7 +177,7 @@ pub(super) fn tokens(outcome: Outcome) -> Vec<Bytes> {
     }
 }
 
-fn to_refusal<T>(pb::Refused { why }: pb::Refused) -> Attempt<T> {
+fn to_refusal<T>(pb::Refused { why, .. }: pb::Refused) -> Attempt<T> {
     match why {
         Some(Why::Rejected(bytes)) => match RejectionRecord::decode(bytes).map(|record| record.rejection) {
             Ok(Some(rejection)) => Attempt::Rejected(rejection),
@@ -383,9 +405,9 @@ mod tests {
                     origin: Origin { node: 2, term: 4 },
                     waited: Duration::from_millis(13),
                 };
-                let outcome = of_deliveries(Attempt::Done(sent.clone()));
+                let outcome = of_deliveries(Attempt::Done(Ok(sent.clone())));
                 assert_eq!(tokens(outcome.clone()), [Bytes::from_static(b"token")]);
-                let Attempt::Done(got) = to_deliveries(2, outcome) else { panic!("expected deliveries") };
+                let Attempt::Done(Ok(got)) = to_deliveries(2, outcome) else { panic!("expected deliveries") };
                 assert_eq!(got, sent);
             }
         }

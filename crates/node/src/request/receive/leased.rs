@@ -3,14 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use ticketrail_core::query::Delivery;
 use ticketrail_core::reply::{Handle, Received};
 use ticketrail_core::{Fault, Reply, RequestId};
+use tokio::time::timeout;
 
-use super::LongPoll;
+use super::{LongPoll, NoRoom, Polled};
 use crate::call::Deliveries;
 use crate::call::room::{ROOM_GRACE, Room};
 use crate::leader::lease_release::LeaseReleases;
+use crate::leader::proposal_queue::{ReplyReceiver, RequestOutcome};
+use crate::raft::consensus::Role;
 use crate::request::attempt::Attempt;
 use crate::request::read::FEW;
 use crate::request::shared::Shared;
@@ -23,19 +27,20 @@ enum Read {
     /// They count against the room now.
     Fit(Vec<Delivery>),
     /// They were dropped again. `lease` is what is left of the shortest lease.
-    TooLarge { room: Room, bytes: usize, lease: Duration },
+    TooLarge { room: Room, bytes: usize, lease: Duration, tokens: Vec<Bytes> },
 }
 
 impl Read {
     fn within(room: Option<Room>, deliveries: Vec<Delivery>) -> Self {
-        let Some(room) = room else { return Self::Fit(deliveries) };
+        let Some(room) = room.filter(|_| !deliveries.is_empty()) else { return Self::Fit(deliveries) };
         let bytes = deliveries.iter().map(bytes_of).sum();
         if room.fits(bytes) {
             room.fill(bytes);
             return Self::Fit(deliveries);
         }
         let lease = deliveries.iter().map(|delivery| delivery.remaining_ms).min().unwrap_or_default();
-        Self::TooLarge { room, bytes, lease: Duration::from_millis(lease) }
+        let tokens = deliveries.into_iter().map(|delivery| delivery.token).collect();
+        Self::TooLarge { room, bytes, lease: Duration::from_millis(lease), tokens }
     }
 }
 
@@ -52,29 +57,47 @@ impl Shared {
         reply: Reply,
         mut received: Received,
         (term, waited): (u64, Duration),
-    ) -> Attempt<Deliveries> {
-        let unread =
-            Unread { handles: received.handles.clone(), id: receiving.call.id, releases: self.releases.clone() };
+    ) -> Polled {
+        let mut unread =
+            Unread::new(self.releases.clone(), receiving.call.id, received.handles.clone(), reply.replayed);
         let mut room_by = None;
-        loop {
+        let tokens = loop {
             match self.read_leased(received, receiving.room.clone()).await {
                 Ok(Read::Fit(deliveries)) => {
                     unread.handed_out();
                     let origin = self.origin_of(term);
-                    return Attempt::Done(Deliveries { deliveries, reply: Some(reply), origin, waited });
+                    return Attempt::Done(Ok(Deliveries { deliveries, reply: Some(reply), origin, waited }));
                 }
-                Ok(Read::TooLarge { room, bytes, lease }) => {
+                // Its caller was short of room before, so a wait would only keep the messages from other workers.
+                Ok(Read::TooLarge { tokens, .. }) if receiving.tries_small || reply.replayed => break tokens,
+                Ok(Read::TooLarge { room, bytes, lease, tokens }) => {
                     // Most of the lease is for the work.
                     let longest = self.config.clock.now() + ROOM_GRACE.min(lease / 4);
-                    let by = *room_by.get_or_insert(longest.min(receiving.begun + room.patience()));
-                    if let Err(error) = self.until_fits(&room, bytes, by).await {
-                        return Attempt::Failed(error);
+                    let by = *room_by.get_or_insert(longest.min(receiving.room_by()));
+                    let is_over = self.look_until(by, || room.fits(bytes) || !self.leads_in(term)).await;
+                    if is_over != Ok(true) || !self.leads_in(term) {
+                        break tokens;
                     }
                     received = unread.handles.clone().into();
                 }
                 Err(fault) => return Attempt::Failed(self.fault(&fault)),
             }
-        }
+        };
+        // Only the leader that granted them knows that no other attempt has them.
+        let release = if !reply.replayed && self.leads_in(term) { unread.release() } else { None };
+        unread.handed_out();
+        let is_released = match release {
+            Some(release) => {
+                matches!(timeout(ROOM_GRACE, release.outcome).await, Ok(Ok(RequestOutcome::Replied { .. })))
+            }
+            None => false,
+        };
+        Attempt::Done(Err(if is_released { NoRoom::Released } else { NoRoom::Leased(tokens) }))
+    }
+
+    fn leads_in(&self, term: u64) -> bool {
+        let status = *self.raft_status.borrow();
+        (status.role, status.term) == (Role::Leader, term)
     }
 
     /// The room is checked where the bodies are read, because nothing may poll this receive for a long time after that.
@@ -89,19 +112,35 @@ impl Shared {
 struct Unread {
     handles: Vec<Handle>,
     id: Option<RequestId>,
+    /// The same id, if this is the attempt that was granted the leases.
+    claimed: Option<RequestId>,
     releases: Arc<LeaseReleases>,
 }
 
 impl Unread {
+    fn new(releases: Arc<LeaseReleases>, id: Option<RequestId>, handles: Vec<Handle>, replayed: bool) -> Self {
+        match &id {
+            Some(id) if replayed => _ = releases.end_claim(id),
+            Some(id) => releases.claim(id),
+            None => {}
+        }
+        Self { handles, id, claimed: id.filter(|_| !replayed), releases }
+    }
+
     fn handed_out(mut self) {
         self.handles.clear();
+    }
+
+    /// Proposes their release, unless a repeat has got them meanwhile: its client may be working on the messages.
+    fn release(&mut self) -> Option<ReplyReceiver> {
+        let handles = std::mem::take(&mut self.handles);
+        let are_own = self.claimed.take().is_none_or(|id| self.releases.end_claim(&id));
+        if are_own { self.releases.release(self.id, handles) } else { None }
     }
 }
 
 impl Drop for Unread {
     fn drop(&mut self) {
-        if !self.handles.is_empty() {
-            self.releases.release_through_leader(self.id, std::mem::take(&mut self.handles));
-        }
+        self.release();
     }
 }

@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use ticketrail_proto::raft as pb;
+use prost::Message as _;
+use ticketrail_proto::raft::{self as pb, forward_reply::Outcome};
 
 use crate::call::room::{ReplyRoom, Room};
+use crate::request::forwarding::wire;
+use crate::request::receive::NoRoom;
 
 /// All rooms are checked after so many bytes of messages, and so many more for each room, since a check then takes longer.
 const CHECK_BYTES: usize = 1 << 20;
@@ -35,9 +38,12 @@ impl Pauses {
     }
 
     /// Counts the answer to a call against its room, if it has one. Returns whether there is a change to send.
-    pub(super) fn answered(&mut self, call: u64, bytes: impl FnOnce() -> usize) -> bool {
+    pub(super) fn answered(&mut self, call: u64, outcome: &mut Outcome) -> bool {
         let Some(room) = self.rooms.remove(&call).and_then(|room| room.upgrade()) else { return false };
-        let bytes = bytes();
+        if let Some(no_room) = past_pause(outcome, &room) {
+            *outcome = wire::of_no_room(no_room);
+        }
+        let bytes = outcome.encoded_len();
         room.fill(bytes);
         self.unchecked_bytes += bytes;
         self.unchecked_bytes >= CHECK_BYTES + CHECK_BYTES_EACH * self.rooms.len() && self.check()
@@ -65,5 +71,39 @@ impl Pauses {
     /// The paused polls, if the leader does not know them yet.
     pub(super) fn take_change(&mut self) -> Option<pb::Pause> {
         std::mem::take(&mut self.is_unsent).then(|| self.paused.clone())
+    }
+}
+
+/// The leases that a leader of 0.3.0 has sent although they do not fit. It would go on sending them.
+fn past_pause(outcome: &Outcome, room: &Room) -> Option<NoRoom> {
+    let Outcome::Polled(pb::Polled { honours_pauses: false, messages, .. }) = outcome else { return None };
+    // Messages that were acked have no token.
+    if messages.first()?.token.is_empty() || room.fits(messages.iter().map(pb::PolledMessage::encoded_len).sum()) {
+        return None;
+    }
+    Some(NoRoom::Leased(messages.iter().map(|message| message.token.clone()).collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::call::room::TestRoom;
+
+    #[test]
+    fn only_leased_bodies_from_an_older_leader_are_dropped_if_they_do_not_fit() {
+        let is_dropped = |honours_pauses, token: &'static str, bytes| {
+            let message =
+                pb::PolledMessage { token: token.into(), content: vec![0; bytes].into(), ..Default::default() };
+            let mut outcome =
+                Outcome::Polled(pb::Polled { honours_pauses, messages: vec![message], ..Default::default() });
+            let (mut pauses, room): (_, Room) = (Pauses::default(), TestRoom::with(100));
+            pauses.watch(1, &room);
+            pauses.answered(1, &mut outcome);
+            outcome == wire::of_no_room(NoRoom::Leased(vec![token.into()]))
+        };
+        assert!(is_dropped(false, "token", 200));
+        for (honours_pauses, token, bytes) in [(true, "token", 200), (false, "", 200), (false, "token", 50)] {
+            assert!(!is_dropped(honours_pauses, token, bytes));
+        }
     }
 }

@@ -159,8 +159,8 @@ impl LeaderStream {
     }
 
     /// Passes an answer of the leader on to its attempt.
-    pub(super) fn told(&self, call: u64, outcome: Outcome) {
-        if self.inner.lock().pauses.answered(call, || outcome.encoded_len()) {
+    pub(super) fn told(&self, call: u64, mut outcome: Outcome) {
+        if self.inner.lock().pauses.answered(call, &mut outcome) {
             self.filled.notify_one();
         }
         // The call counts as in flight until its leases are handed on, because a shutdown waits for both.

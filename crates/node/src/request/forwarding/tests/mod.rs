@@ -319,8 +319,12 @@ async fn a_number_that_a_node_gives_means_the_same_once_it_leads_itself() {
     assert_eq!(second.assign(now).seq, 2);
     let mut repeat = LongPoll::again(receive("orders", 20_000), second, now);
     match leader.handle.first().receive_here(&mut repeat, now + SOON).await {
-        Attempt::Done(got) => assert!(got.deliveries.len() == 1 && got.reply.is_some_and(|reply| reply.replayed)),
-        refused @ (Attempt::Rejected(_) | Attempt::Elsewhere(_) | Attempt::InDoubt | Attempt::Failed(_)) => {
+        Attempt::Done(Ok(got)) => assert!(got.deliveries.len() == 1 && got.reply.is_some_and(|reply| reply.replayed)),
+        refused @ (Attempt::Done(Err(_))
+        | Attempt::Rejected(_)
+        | Attempt::Elsewhere(_)
+        | Attempt::InDoubt
+        | Attempt::Failed(_)) => {
             panic!("expected the leases of the first attempt, but got {refused:?}")
         }
     }

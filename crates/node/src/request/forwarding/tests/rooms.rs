@@ -1,16 +1,63 @@
 //! Receives whose clients have no room for the reply.
 
+use ticketrail_core::limits::SMALL_ANSWER_BYTES;
 use tokio::task::{JoinHandle, JoinSet};
 
 use super::*;
 use crate::call::room::TestRoom;
-use crate::call::{Deliveries, ReceiveCall};
+use crate::call::{Deliveries, ReceiveCall, ReceiveError};
 
-fn take(handle: &Handle, room: &Arc<TestRoom>, wait_ms: u64) -> JoinHandle<Result<Deliveries, CallError>> {
-    let mut call: ReceiveCall = receive("orders", wait_ms);
+type Receiving = JoinHandle<Result<Deliveries, ReceiveError>>;
+
+fn start(handle: &Handle, room: &Arc<TestRoom>, call: ReceiveCall) -> Receiving {
+    let (handle, room) = (handle.clone(), room.clone());
+    tokio::spawn(async move { handle.receive_into(Some(room), call).await })
+}
+
+fn take(handle: &Handle, room: &Arc<TestRoom>, wait_ms: u64) -> Receiving {
+    let mut call = receive("orders", wait_ms);
     call.receive.auto_ack = true;
-    let handle = handle.clone().replying_into(room.clone());
-    tokio::spawn(async move { handle.receive(call).await })
+    start(handle, room, call)
+}
+
+async fn assert_no_room(receiving: Receiving) {
+    let refused = receiving.await.expect("no panic").expect_err("a refusal");
+    assert!(refused.lacks_room && matches!(refused.error, CallError::Overloaded { .. }), "{refused:?}");
+}
+
+/// The receive count and the failures of each message.
+async fn counts(receiving: Receiving) -> Vec<(u32, u32)> {
+    let got = receiving.await.expect("no panic").expect("a delivery");
+    got.deliveries.iter().map(|one| (one.receive_count, one.failures)).collect()
+}
+
+async fn send_large(leader: &Leader) {
+    call(&leader.handle, enqueue("orders", &"x".repeat(100_000))).await.expect("an enqueue");
+}
+
+/// Starts a receive of a large message, whose room has shrunk by the time that the body is read.
+async fn start_in_burst(leader: &Leader, id: Option<RequestId>) -> (Receiving, Arc<TestRoom>) {
+    let (handle, room) = (leader.handle.clone(), TestRoom::with(usize::MAX));
+    let (its_room, call) = (room.clone(), ReceiveCall { wait: Duration::from_secs(10), ..lease(id) });
+    let mut receiving = Box::pin(async move { handle.receive_into(Some(its_room), call).await });
+    assert!(timeout(Duration::from_millis(100), &mut receiving).await.is_err());
+    send_large(leader).await;
+    until("a lease", || leased(leader) == enqueued(leader)).await;
+    *room.0.lock() = SMALL_ANSWER_BYTES;
+    (tokio::spawn(receiving), room)
+}
+
+/// Sends a large message, and then a small one, so that their mean size is small.
+async fn send_mixed(leader: &Leader) {
+    send_large(leader).await;
+    call(&leader.handle, enqueue("orders", "small")).await.expect("an enqueue");
+}
+
+/// Its leases outlast a test.
+fn lease(id: Option<RequestId>) -> ReceiveCall {
+    let mut call = ReceiveCall { id, ..receive("orders", 0) };
+    call.receive.lease_ms = 600_000;
+    call
 }
 
 async fn ready(leader: &Leader) -> u64 {
@@ -21,15 +68,15 @@ async fn ready(leader: &Leader) -> u64 {
 async fn a_receive_without_a_wait_still_waits_for_a_client_that_reads() {
     let (_net, leader, follower) = pair(simulated()).await;
     for handle in [&leader.handle, &follower.handle] {
-        call(handle, enqueue("orders", "one")).await.expect("an enqueue");
+        send_large(&leader).await;
         let room = TestRoom::with(0);
-        let refused = take(handle, &room, 0).await.expect("no panic");
-        assert!(matches!(refused, Err(CallError::Overloaded { .. })), "{refused:?}");
+        assert_no_room(take(handle, &room, 0)).await;
         let taking = take(handle, &room, 0);
         pass_async(Duration::from_secs(4)).await;
         assert_eq!(ready(&leader).await, 1);
         *room.0.lock() = usize::MAX;
-        assert_eq!(bodies(&taking.await.expect("no panic").expect("a delivery")), [b"one"]);
+        assert_eq!(bodies(&taking.await.expect("no panic").expect("a delivery")), [[b'x'; 100_000]]);
+        assert_eq!(*room.0.lock(), 0, "expected the reply to count");
     }
     follower.stop().await;
     leader.stop().await;
@@ -64,31 +111,152 @@ async fn a_follower_pauses_the_receives_of_a_client_without_room_and_no_others()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_waits_for_room_for_its_body_and_is_released_without_any() {
+async fn with_room_for_a_small_reply_a_receive_leaves_large_messages_alone() {
     let (_net, leader, follower) = pair(simulated()).await;
     for handle in [&leader.handle, &follower.handle] {
-        let room = TestRoom::with(ticketrail_core::limits::SMALL_ANSWER_BYTES);
-        let lease = async |body: &str| {
-            let handle = handle.clone().replying_into(room.clone());
-            call(&leader.handle, enqueue("orders", body)).await.expect("an enqueue");
-            JoinSet::from_iter([async move { handle.receive(receive("orders", 20_000)).await }])
-        };
-        let counts =
-            |got: Deliveries| got.deliveries.iter().map(|one| (one.receive_count, one.failures)).collect::<Vec<_>>();
-        let large = "x".repeat(100_000);
-        assert_eq!(counts(lease("small").await.join_all().await.remove(0).expect("a delivery")), [(1, 0)]);
-
-        let refused = lease(&large).await.join_all().await.remove(0);
-        assert!(matches!(refused, Err(CallError::Overloaded { .. })), "{refused:?}");
-        assert_eq!(counts(handle.receive(receive("orders", 1_000)).await.expect("a delivery")), [(2, 0)]);
-
-        let mut leasing = lease(&large).await;
+        let room = TestRoom::with(SMALL_ANSWER_BYTES);
+        send_large(&leader).await;
+        assert_no_room(start(handle, &room, lease(None))).await;
+        let leasing = start(handle, &room, lease(None));
         pass_async(Duration::from_secs(2)).await;
-        assert!(leasing.try_join_next().is_none());
+        assert_eq!((leasing.is_finished(), ready(&leader).await), (false, 1));
         *room.0.lock() = usize::MAX;
-        assert_eq!(counts(leasing.join_all().await.remove(0).expect("a delivery")), [(1, 0)]);
+        assert_eq!(counts(leasing).await, [(1, 0)]);
         assert_eq!(*room.0.lock(), 0, "expected the reply to count");
     }
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_message_among_small_ones_is_released_at_once_and_the_receive_goes_on() {
+    let (_net, leader, follower) = pair(simulated()).await;
+    for handle in [&leader.handle, &follower.handle] {
+        send_mixed(&leader).await;
+        let leasing = start(handle, &TestRoom::with(SMALL_ANSWER_BYTES), lease(None));
+        pass_async(Duration::from_millis(500)).await;
+        assert_eq!(counts(start(handle, &TestRoom::with(usize::MAX), lease(None))).await, [(2, 0)]);
+        assert_eq!(counts(leasing).await, [(1, 0)]);
+    }
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_waits_for_room_for_its_body_and_is_released_without_any() {
+    let (_net, leader, follower) = pair(simulated()).await;
+    for (seconds, released) in [(2, 0), (8, 1)] {
+        let (leasing, room) = start_in_burst(&leader, None).await;
+        pass_async(Duration::from_secs(seconds)).await;
+        assert_eq!((leasing.is_finished(), ready(&leader).await), (false, u64::from(released)));
+        *room.0.lock() = usize::MAX;
+        assert_eq!(counts(leasing).await, [(1 + released, 0)]);
+    }
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_attempt_that_waits_for_room_leaves_its_leases_to_its_repeat() {
+    let (_net, leader, follower) = pair(simulated()).await;
+    for disconnects in [false, true] {
+        let id = Some(RequestId { session: session(&follower).await, seq: 1, ..RequestId::default() });
+        let (first, _room) = start_in_burst(&leader, id).await;
+        pass_async(Duration::from_secs(1)).await;
+        let repeat = ReceiveCall { repeat: true, ..lease(id) };
+        assert_eq!(counts(start(&follower.handle, &TestRoom::with(usize::MAX), repeat)).await, [(1, 0)]);
+        if disconnects {
+            first.abort();
+        }
+        pass_async(Duration::from_secs(20)).await;
+        assert_eq!(ready(&leader).await, 0, "expected the repeat to keep its lease");
+    }
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receive_takes_as_many_messages_as_fit_and_its_repeat_gets_the_same() {
+    let (_net, leader, follower) = pair(simulated()).await;
+    for handle in [&leader.handle, &follower.handle] {
+        for _ in 0..3 {
+            call(&leader.handle, enqueue("orders", &"x".repeat(30_000))).await.expect("an enqueue");
+        }
+        let mut many = lease(Some(RequestId { session: session(&follower).await, seq: 1, ..RequestId::default() }));
+        many.receive.max = 10;
+        for (room, repeat) in [(SMALL_ANSWER_BYTES, false), (usize::MAX, true)] {
+            let leasing = start(handle, &TestRoom::with(room), ReceiveCall { repeat, ..many.clone() });
+            assert_eq!(counts(leasing).await, [(1, 0); 2]);
+        }
+    }
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receive_with_an_id_is_refused_only_after_its_release() {
+    let (_net, leader, follower) = pair(simulated()).await;
+    send_mixed(&leader).await;
+    for handle in [&leader.handle, &follower.handle] {
+        let id = Some(RequestId { session: session(&follower).await, seq: 1, ..RequestId::default() });
+        let refused = handle.receive_into(Some(TestRoom::with(SMALL_ANSWER_BYTES)), lease(id)).await;
+        assert_eq!((refused.expect_err("a refusal").lacks_room, leased(&leader)), (true, 0));
+    }
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_repeat_without_room_keeps_the_leases_of_the_first_attempt() {
+    let (_net, leader, follower) = pair(simulated()).await;
+    for handle in [&leader.handle, &follower.handle] {
+        send_large(&leader).await;
+        let id = Some(RequestId { session: session(&follower).await, seq: 1, ..RequestId::default() });
+        assert_eq!(counts(start(handle, &TestRoom::with(usize::MAX), lease(id))).await, [(1, 0)]);
+        let (room, repeat) = (TestRoom::with(SMALL_ANSWER_BYTES), ReceiveCall { repeat: true, ..lease(id) });
+        assert_eq!(start(handle, &room, repeat.clone()).await.expect("no panic"), Err(CallError::Unknown.into()));
+        let third = start(handle, &room, repeat);
+        pass_async(Duration::from_secs(2)).await;
+        *room.0.lock() = usize::MAX;
+        assert_eq!(counts(third).await, [(1, 0)]);
+    }
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receive_without_room_finds_and_releases_its_leases_after_a_crash_of_the_leader() {
+    let (net, leader, follower) = pair(simulated()).await;
+    assert_eq!(counts(start(&follower.handle, &TestRoom::with(usize::MAX), lease(None))).await, []);
+    send_large(&leader).await;
+    net.hold_answers(&address(1), true);
+    let room = TestRoom::with(usize::MAX);
+    let leasing = start(&follower.handle, &room, lease(None));
+    until("a lease", || leased(&leader) == 1).await;
+    *room.0.lock() = 0;
+    let (log, state) = leader.crash(&net).await;
+    let leader = Leader::start_on(&net, simulated(), log, state).await;
+    follower.follows(Some(1), leader.handle.status().term);
+    pass_async(Duration::from_secs(2)).await;
+    assert_eq!((leasing.is_finished(), ready(&leader).await), (false, 1));
+    *room.0.lock() = usize::MAX;
+    assert_eq!(counts(leasing).await, [(2, 0)]);
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_ends_the_receives_that_wait_for_room() {
+    let (_net, leader, follower) = pair(simulated()).await;
+    let (with_lease, room) = start_in_burst(&leader, None).await;
+    send_large(&leader).await;
+    let waiting = [with_lease, start(&leader.handle, &room, lease(None))];
+    pass_async(Duration::from_millis(500)).await;
+    leader.handle.first().close_receives();
+    for receiving in waiting {
+        assert_eq!(receiving.await.expect("no panic"), Err(CallError::Unavailable(Unavailable::Draining).into()));
+    }
+    assert_eq!(leased(&leader), 0);
     follower.stop().await;
     leader.stop().await;
 }
