@@ -27,6 +27,7 @@ use crate::kubemq::message;
 use crate::kubemq::work::{AGAIN, How, Lease, Taken, WAIT, Work, shortened};
 use crate::leases::OnTheWay;
 use crate::receiving;
+use crate::refused;
 use crate::status::Refusal;
 use crate::stream::{Closing, Outgoing};
 use crate::transport::{Held, Outbox, Receiving, Share};
@@ -175,17 +176,21 @@ impl Listening {
         let receive =
             Receive { auto_ack: self.receive.auto_ack && self.share.fits(usize::MAX), ..self.receive.clone() };
         let call = ReceiveCall { receive, id: None, repeat: false, wait: WAIT, auto_create };
-        match receiving::receive(&self.work.queue.handle, &self.share, call, None).await {
-            Ok(Some(received)) => {
+        // If that room goes while it waits, it starts again with leases, before the events expire.
+        let (handle, patience) = (&self.work.queue.handle, if call.receive.auto_ack { AGAIN } else { WAIT });
+        match receiving::with_patience(handle, &self.share, call, patience).await {
+            Ok(received) => {
                 for event in received.deliveries {
                     let taken = self.taken(event);
                     let held = self.share.hold_anyway(taken.message.encoded_len());
                     self.ready.push_back((taken, held));
                 }
             }
-            Ok(None) => sleep(AGAIN).await,
-            Err(refusal) if passes(&refusal) => sleep(AGAIN).await,
-            Err(refusal) => return Err(refusal),
+            Err(failed) if failed.lacks_room => sleep(AGAIN).await,
+            Err(failed) => match refused::counted(handle, failed.error) {
+                refusal if passes(&refusal) => sleep(AGAIN).await,
+                refusal => return Err(refusal),
+            },
         }
         Ok(())
     }
