@@ -176,7 +176,7 @@ impl Listening {
         let receive =
             Receive { auto_ack: self.receive.auto_ack && self.share.fits(usize::MAX), ..self.receive.clone() };
         let call = ReceiveCall { receive, id: None, repeat: false, wait: WAIT, auto_create };
-        // If that room goes while it waits, it starts again with leases, before the events expire.
+        // If the client runs out of room meanwhile, the receive starts again with leases, before the events expire.
         let (handle, patience) = (&self.work.queue.handle, if call.receive.auto_ack { AGAIN } else { WAIT });
         match receiving::with_patience(handle, &self.share, call, patience).await {
             Ok(received) => {

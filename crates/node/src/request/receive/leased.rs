@@ -68,7 +68,7 @@ impl Shared {
                     let origin = self.origin_of(term);
                     return Attempt::Done(Ok(Deliveries { deliveries, reply: Some(reply), origin, waited }));
                 }
-                // Its caller was short of room before, so a wait would only keep the messages from other workers.
+                // The client was short of room before, so a wait would only keep the messages from other workers.
                 Ok(Read::TooLarge { tokens, .. }) if receiving.tries_small || reply.replayed => break tokens,
                 Ok(Read::TooLarge { room, bytes, lease, tokens }) => {
                     // Most of the lease is for the work.
@@ -83,7 +83,7 @@ impl Shared {
                 Err(fault) => return Attempt::Failed(self.fault(&fault)),
             }
         };
-        // Only the leader that granted them knows that no other attempt has them.
+        // Only the leader that granted the leases knows that no other attempt has them.
         let release = if !reply.replayed && self.leads_in(term) { unread.release() } else { None };
         unread.handed_out();
         let is_released = match release {

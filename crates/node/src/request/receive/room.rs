@@ -41,7 +41,7 @@ impl LongPoll {
         self.room.as_ref().filter(|_| self.call.receive.auto_ack || !self.repeat)
     }
 
-    /// When it stops waiting for room.
+    /// When the receive stops waiting for room.
     pub(super) fn room_by(&self) -> Instant {
         self.begun + self.room.as_ref().map_or(Duration::ZERO, |room| room.patience())
     }
@@ -78,7 +78,7 @@ impl Shared {
         }
     }
 
-    /// The mean size of a message, in that one of the receive's queues in which it is largest. `None`: no message is ready.
+    /// The largest mean message size among the receive's queues. `None`: no message is ready.
     fn message_bytes(&self, receiving: &LongPoll) -> Option<u64> {
         let queues = receiving.call.receive.queues.iter().filter_map(|queue| self.state.queue(queue).ok().flatten());
         let ready = queues.map(|queue| queue.stats).filter(|stats| stats.ready > 0);
