@@ -14,6 +14,7 @@ mod error;
 mod hints;
 mod openapi;
 mod request;
+mod unsent;
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -186,13 +187,15 @@ impl Call {
         *call.extensions_mut() = head.extensions;
         let Ok(answer) = grpc.call(call).await;
         let answer = unframed(answer).await?;
+        let protobuf_bytes = answer.len();
         let mut answer = if form.kind == PROTO { answer } else { to_json(method, &answer, form.is_text)?.into() };
         let mut headers = HeaderMap::from_iter([(header::CONTENT_TYPE, HeaderValue::from_static(form.kind))]);
         if wants_gzip && let Some(packed) = coding::gzip(&answer) {
             headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
             answer = packed.into();
         }
-        Ok((headers, share.unsent(answer)).into_response())
+        headers.insert(header::CONTENT_LENGTH, answer.len().into());
+        Ok((headers, unsent::body(share, answer, protobuf_bytes)).into_response())
     }
 }
 
