@@ -117,6 +117,11 @@ fn counted<T: Send + 'static>(answers: Answers<(T, Held)>) -> Response<Answers<T
     response
 }
 
+/// The response with an answer that may be a long list. Such a one is refused if it does not fit.
+fn listed<T: prost::Message>(share: &Share, answer: T) -> Result<Response<T>, Status> {
+    Ok(share.hold_if_small_or_fits(answer.encoded_len())?.with(answer))
+}
+
 /// The time to wait that a client gives in seconds.
 fn seconds(wait: i32) -> Duration {
     Duration::from_secs(u64::try_from(wait).unwrap_or(0))
@@ -268,20 +273,20 @@ impl Kubemq for KubemqApi {
     }
 
     async fn queues_info(&self, request: Request<QueuesInfoRequest>) -> Result<Response<QueuesInfoResponse>, Status> {
-        let timeout = call::timeout(request.metadata());
+        let (timeout, share) = (call::timeout(request.metadata()), Share::of(&request));
         let QueuesInfoRequest { request_id, queue_name } = request.into_inner();
         let names: Vec<&str> = queue_name.split(';').filter(|name| !name.is_empty()).collect();
         let mut queues = channel::all(&self.queue.handle, timeout).await?;
         queues.retain(|queue| names.is_empty() || names.contains(&queue.name.name.as_str()));
-        Ok(Response::new(QueuesInfoResponse { ref_request_id: request_id, info: Some(channel::info(&queues)) }))
+        listed(&share, QueuesInfoResponse { ref_request_id: request_id, info: Some(channel::info(&queues)) })
     }
 
     async fn send_request(&self, request: Request<Question>) -> Result<Response<Reply>, Status> {
         if request.get_ref().channel != channel::REQUESTS {
             return Err(Status::unimplemented(NO_REQUESTS));
         }
-        let asker = Asker::of(&request);
-        Ok(Response::new(channel::serve(&self.queue.handle, asker, request.into_inner()).await))
+        let (asker, share) = (Asker::of(&request), Share::of(&request));
+        listed(&share, channel::serve(&self.queue.handle, asker, request.into_inner()).await)
     }
 
     type SubscribeToRequestsStream = Answers<Question>;

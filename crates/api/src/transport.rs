@@ -204,7 +204,7 @@ where
                 messages = messages.may_begin_silent();
             }
             // The service does not start before the first message has arrived.
-            let _working = if streams { None } else { messages.begun().await };
+            let working = if streams { None } else { messages.begun().await };
             let body = match inflated {
                 Some((size, inflater)) => Body::new(Inflated::new(messages, size, inflater, share.clone())),
                 None => Body::new(messages),
@@ -225,6 +225,7 @@ where
             Ok(leases::keep(match response.extensions_mut().remove::<Outbox>() {
                 Some(outbox) => counted::by_service(response, outbox),
                 None if reads && !watches => counted::by_size(response, &share).await,
+                None if working.is_some() && !watches => counted::as_results(response, &share).await,
                 None => response,
             }))
         };

@@ -6,13 +6,11 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use ticketrail_core::limits;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http;
 
 use super::{Outbox, Share};
-use crate::status::Refusal;
 
 /// An answer whose bytes count until they are sent.
 struct Counted {
@@ -31,12 +29,19 @@ pub(super) fn by_service(response: http::Response<Body>, outbox: Outbox) -> http
 pub(super) async fn by_size(mut response: http::Response<Body>, share: &Share) -> http::Response<Body> {
     let first = poll_fn(|context| Pin::new(response.body_mut()).poll_frame(context)).await;
     let bytes = first.iter().flatten().filter_map(Frame::data_ref).map(Bytes::len).sum();
-    if bytes > limits::SMALL_ANSWER_BYTES && !share.fits(bytes) {
-        return Status::from(Refusal::unread_answers()).into_http();
-    }
     let outbox = Outbox::default();
-    outbox.put(share.hold_anyway(bytes));
+    match share.hold_if_small_or_fits(bytes) {
+        Ok(held) => outbox.put(held),
+        Err(refusal) => return Status::from(refusal).into_http(),
+    }
     response.map(|inner| Body::new(Counted { first, inner, outbox }))
+}
+
+/// For the answer to a large change.
+pub(super) async fn as_results(mut response: http::Response<Body>, share: &Share) -> http::Response<Body> {
+    let first = poll_fn(|context| Pin::new(response.body_mut()).poll_frame(context)).await;
+    let first = first.map(|frame| frame.map(|frame| frame.map_data(|bytes| share.unsent_results(bytes))));
+    response.map(|inner| Body::new(Counted { first, inner, outbox: Outbox::default() }))
 }
 
 impl HttpBody for Counted {
@@ -65,6 +70,7 @@ impl HttpBody for Counted {
 mod tests {
     use std::convert::Infallible;
 
+    use ticketrail_core::limits;
     use tonic::codegen::Service as _;
     use tower::{Layer as _, service_fn};
 

@@ -1,6 +1,8 @@
 //! Limits for what clients keep waiting: unfinished requests, unread answers, receives and streams. For the whole server, and for each
 //! connection or each [`Requester`], so that no client can use up what the other clients need.
 
+mod results;
+
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -82,6 +84,8 @@ struct RequesterCounters {
     waiting: AtomicUsize,
     /// Bytes of the requests of streams that are in progress.
     in_progress: AtomicUsize,
+    /// Bytes of unsent results of large changes.
+    results: AtomicUsize,
     /// Receives.
     receives: AtomicUsize,
     /// Open streams of requests.
@@ -188,6 +192,7 @@ struct ConnectionCounters {
     partial: AtomicUsize,
     waiting: AtomicUsize,
     in_progress: AtomicUsize,
+    results: AtomicUsize,
     receives: AtomicUsize,
     streams: AtomicUsize,
 }
@@ -235,7 +240,10 @@ impl Share {
     /// The bytes of this connection in all buffers.
     pub fn bytes(&self) -> usize {
         let own = &self.0.own;
-        [&own.unsent, &own.partial, &own.in_progress].iter().map(|bytes| bytes.load(Ordering::Relaxed)).sum()
+        [&own.unsent, &own.partial, &own.in_progress, &own.results]
+            .iter()
+            .map(|bytes| bytes.load(Ordering::Relaxed))
+            .sum()
     }
 
     /// Counts a request of which so many `bytes` have come, for a protocol other than gRPC.
@@ -288,14 +296,15 @@ impl Share {
         }
         let permits = (bytes + memory).min(limits::CONNECTION_LARGE_BYTES) as u32;
         if let Ok(permit) = self.0.large.clone().try_acquire_many_owned(permits) {
-            return Ok(Some(permit));
+            return self.check_results().map(|()| Some(permit));
         }
         let mut waiting = self.wait().ok_or_else(Refusal::too_many_requests)?;
         if !waiting.grow(bytes) {
             return Err(Refusal::too_many_requests());
         }
         // The semaphore is never closed.
-        Ok(self.0.large.clone().acquire_many_owned(permits).await.ok())
+        let permit = self.0.large.clone().acquire_many_owned(permits).await.ok();
+        self.check_results().map(|()| permit)
     }
 
     /// Lets a call that may have a large answer wait a little while the client has too many unread answers, and then refuses it.
@@ -372,6 +381,12 @@ impl Share {
     /// Counts an answer of this size until it is sent. `None`: there is no room for it.
     pub(crate) fn hold(&self, bytes: usize) -> Option<Held> {
         self.fits(bytes).then(|| self.hold_anyway(bytes))
+    }
+
+    /// The same, but only a large answer is refused.
+    pub(crate) fn hold_if_small_or_fits(&self, bytes: usize) -> Result<Held, Refusal> {
+        let is_allowed = bytes <= limits::SMALL_ANSWER_BYTES || self.fits(bytes);
+        is_allowed.then(|| self.hold_anyway(bytes)).ok_or_else(Refusal::unread_answers)
     }
 
     /// The same for an answer that cannot be undone, so it ignores the limit.
