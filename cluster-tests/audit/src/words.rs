@@ -38,6 +38,9 @@ pub fn command(command: &Command) -> anyhow::Result<format::Command> {
             atomic: commit.atomic,
             auto: commit.auto_create,
         },
+        Command::Receive(receive) if receive.max_first_bytes != 0 => {
+            bail!("expected no receive of a client without room: the model of histories does not know them")
+        }
         Command::Receive(receive) => format::Command::Receive {
             q: queue(receive.queues.first()),
             then: receive.queues.iter().skip(1).map(|q| queue(Some(q))).collect(),

@@ -85,6 +85,7 @@ pub use names::{
 };
 pub use query::answer::query as answer;
 pub use query::{Answer, Query};
+pub use queue::receive::next_message_bytes;
 pub use reply::{Answered, BreakerChange, Effect, Fault, Outcome, Rejection, Reply};
 pub use saga::events::binding::{event_queues, feeds_saga};
 pub use saga::forecast::ready_after;

@@ -22,6 +22,7 @@ mod saga_events;
 mod sagas;
 mod seals;
 mod situations;
+mod undelivered;
 
 // What the tests share.
 mod coverage;

@@ -197,7 +197,7 @@ proptest! {
                         8 => Verdict::Ack(Ack::default()),
                         9 => retry(),
                         10 => Verdict::Reject(Failure::default()),
-                        11 => Verdict::Release(Release {}),
+                        11 => Verdict::Release(Release::default()),
                         12 => Verdict::Unavailable(Unavailable::default()),
                         _ => Verdict::Extend(Extend::default()),
                     };

@@ -75,7 +75,7 @@ impl Machine {
 
     fn release(&mut self, delivery: &Delivery) -> SettleOutcome {
         let release =
-            Settle { token: delivery.token.clone(), verdict: Some(Verdict::Release(Release {})), report: None };
+            Settle { token: delivery.token.clone(), verdict: Some(Verdict::Release(Release::default())), report: None };
         let command = Command::Commit(Commit { settle: vec![release], ..Commit::default() });
         let Answered::Committed(mut committed) = self.does(command) else { panic!("expected a commit's answer") };
         committed.settled.remove(0).outcome.expect("an outcome")

@@ -24,6 +24,7 @@ use crate::call::{
     AcquireCall, Acquired, Call, CallError, Deliveries, Denied, Done, Freshness, Guard, Observer, Origin, Outcome,
     ReceiveCall, Requester, SeenWorkers, WhenDone,
 };
+use crate::leader::lease_release::Repeats;
 use crate::membership::{ChangeError, MemberChange};
 use crate::peer::members::ClusterView;
 use crate::raft::singleton_watch::SingletonWatch;
@@ -249,7 +250,7 @@ impl Handle {
     pub fn give_back(&self, tokens: impl IntoIterator<Item = Bytes>) {
         for token in tokens {
             if let Some(shared) = LeaseToken::from_bytes(&token).ok().and_then(|token| self.groups.get(token.group)) {
-                shared.releases.give_back([token]);
+                shared.releases.give_back([token], Repeats::Over);
             }
         }
     }

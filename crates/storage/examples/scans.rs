@@ -202,7 +202,7 @@ fn main() -> Result<(), Error> {
         replica.settle(handles, &Verdict::Ack(Ack::default()))?;
     }
     replica.fill("returned", 10_000, |_| plain())?;
-    replica.settle(first, &Verdict::Release(Release {}))?;
+    replica.settle(first, &Verdict::Release(Release::default()))?;
     replica.measure(&format!("redelivered, {most} acked since, 10000 wait"), "returned")?;
     Ok(())
 }

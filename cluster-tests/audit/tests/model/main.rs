@@ -192,7 +192,7 @@ impl Traffic {
             4 => Verdict::Retry(Retry { failure: Some(failure), delay_ms: None }),
             5 => Verdict::Retry(Retry { failure: None, delay_ms: Some(self.random.below(1_500)) }),
             6 => Verdict::Reject(failure),
-            7 => Verdict::Release(Release {}),
+            7 => Verdict::Release(Release::default()),
             8 => Verdict::Extend(Extend {
                 lease_ms: [0, 1_000, 9_000, 5][self.random.below(4) as usize],
                 overdue: false,
@@ -256,6 +256,7 @@ impl Traffic {
                 let (worker, fences) = ("w".into(), self.fences());
                 Command::Receive(Receive {
                     answers_checks: false,
+                    max_first_bytes: 0,
                     queues,
                     max,
                     max_bytes,

@@ -201,7 +201,7 @@ mod tests {
             Verdict::Ack(Ack::default()),
             Verdict::Retry(Retry { failure: Some(failure.clone()), delay_ms: Some(1_000) }),
             Verdict::Reject(failure),
-            Verdict::Release(Release {}),
+            Verdict::Release(Release::default()),
             Verdict::Extend(Extend { lease_ms: 1_000, overdue: false }),
             Verdict::Extend(Extend { lease_ms: 0, overdue: false }),
         ];

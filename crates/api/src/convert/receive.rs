@@ -42,6 +42,7 @@ pub(crate) fn receive(request: v1::ReceiveRequest) -> Result<(Receive, Duration)
         auto_ack,
         later_steps_first,
         answers_checks,
+        max_first_bytes: 0,
     };
     Ok((receive, Duration::from_millis(wait_ms)))
 }
@@ -60,6 +61,7 @@ pub(crate) fn start(start: v1::ConsumeStart) -> Result<Receive, FieldError> {
         auto_ack,
         later_steps_first: false,
         answers_checks: false,
+        max_first_bytes: 0,
     })
 }
 

@@ -83,7 +83,7 @@ pub(crate) fn settlement(at: &str, part: v1::Settlement) -> Result<Settle, Field
         }
         Some(v1::settlement::Verdict::Release(v1::Release { progress })) => {
             report = self::report(&format!("{at}.release"), progress, String::new())?;
-            Verdict::Release(Release {})
+            Verdict::Release(Release::default())
         }
         Some(v1::settlement::Verdict::Extend(v1::Extend { lease })) => {
             Verdict::Extend(Extend { lease_ms: self::lease(&format!("{at}.extend.lease"), lease)?, overdue: false })
@@ -215,7 +215,10 @@ mod tests {
             found,
             Some(Verdict::Unavailable(Unavailable { dependency: "bank".into(), failure, delay_ms: 5_000 }))
         );
-        assert_eq!(one(Wire::Release(v1::Release::default())).unwrap().verdict, Some(Verdict::Release(Release {})));
+        assert_eq!(
+            one(Wire::Release(v1::Release::default())).unwrap().verdict,
+            Some(Verdict::Release(Release::default()))
+        );
         let reject = v1::Reject { code: "c".into(), text: "t".into(), no_effect: false, ..Default::default() };
         let vouched = v1::Reject { no_effect: true, ..reject.clone() };
         assert_eq!(one(Wire::Reject(reject)).unwrap().verdict, Some(Verdict::Reject(why())));

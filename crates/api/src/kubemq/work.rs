@@ -240,8 +240,6 @@ impl Work {
         loop {
             let spent = self.queue.handle.now().duration_since(begun);
             let (left, deadline) = (wait.saturating_sub(spent), deadline.map(|all| all.saturating_sub(spent)));
-            // An ack at once needs room for the largest answer, but a lease only for its own.
-            receive.auto_ack &= share.fits(usize::MAX);
             match self.receive(&share, receive.clone(), left.min(WAIT), deadline).await {
                 // These were leased in place of an ack at once.
                 Ok(Some(taken)) if auto_ack && !receive.auto_ack && !taken.is_empty() => {
@@ -311,7 +309,7 @@ impl Work {
             How::Ack | How::Move(_) | How::Replace(_) => Verdict::Ack(Ack::default()),
             How::Nack => failed("NACK", Some(0)),
             How::Vanished => failed("STREAM_ENDED", None),
-            How::Release => Verdict::Release(Release {}),
+            How::Release => Verdict::Release(Release::default()),
             How::Extend(lease_ms) => Verdict::Extend(Extend { lease_ms: *lease_ms, overdue: false }),
         };
         let settle = leases.iter().map(|lease| Settle {

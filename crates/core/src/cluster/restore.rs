@@ -105,7 +105,7 @@ fn end_lease(
     }
     let secret = secret.ok_or_else(|| broken("the secret under which a lease was granted", key, "there is none"))?;
     let token = lease::token(secret, QueueId(queue), sequence, lease.receive_count, lease.granted_index);
-    let release = Settle { token, verdict: Some(Verdict::Release(Release {})), report: None };
+    let release = Settle { token, verdict: Some(Verdict::Release(Release::default())), report: None };
     Ok(Some(Command::Commit(Commit { settle: vec![release], atomic: true, ..Commit::default() })))
 }
 

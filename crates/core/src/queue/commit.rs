@@ -90,6 +90,13 @@ impl Commit {
         }
     }
 
+    /// Whether a release spares a lease that a repeat has got.
+    pub(crate) fn spares_repeated(&self) -> bool {
+        self.settle
+            .iter()
+            .any(|part| matches!(part.verdict, Some(Verdict::Release(release)) if release.unless_repeated))
+    }
+
     /// Whether a settlement says that a dependency is unavailable.
     pub(crate) fn says_unavailable(&self) -> bool {
         self.settle.iter().any(|part| matches!(part.verdict, Some(Verdict::Unavailable(_))))

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use crate::cluster::secret::Secret;
 use crate::fault::{Error, Fault};
+use crate::feature::Feature;
 use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::{LeaseToken, Place, PlaceRecord, QueueId};
 use crate::keys::{self, Builder, Key, Tag};
@@ -85,6 +86,9 @@ pub(crate) struct LeaseRecord {
     /// Whether the message is a check.
     #[prost(bool, tag = "22")]
     pub is_check: bool,
+    /// Whether a repeat of its receive has got it too.
+    #[prost(bool, tag = "23")]
+    pub repeated: bool,
 }
 
 pub(crate) fn lease_key(queue: QueueId, sequence: u64) -> Key {
@@ -146,6 +150,16 @@ pub(crate) fn live(txn: &mut Txn<'_>, handle: &Handle) -> Result<Option<LeaseRec
     let now = txn.header.lease_ms;
     let lease = find(txn, queue, handle.place.sequence)?;
     Ok(lease.filter(|l| l.granted_index == handle.granted_index && l.is_live(now)))
+}
+
+/// Notes that a repeated receive has got this lease.
+pub(crate) fn note_repeat(txn: &mut Txn<'_>, handle: &Handle, lease: LeaseRecord) {
+    if !lease.repeated && txn.header.has(Feature::RepeatedLeases) {
+        txn.put(
+            keys::lease(QueueId(handle.place.queue), handle.place.sequence),
+            &LeaseRecord { repeated: true, ..lease },
+        );
+    }
 }
 
 /// The message whose lease `token` proves. An expired lease settles nothing, even if no entry has ended it yet. One that only

@@ -35,7 +35,7 @@ use crate::reply::Answered;
 use crate::saga::message_events;
 use crate::singleton::fence::Fence;
 use crate::state::Txn;
-use crate::{keys, limits, saga};
+use crate::{LogPosition, View, keys, limits, saga};
 
 /// Receives messages.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -67,6 +67,9 @@ pub struct Receive {
     /// Whether the worker has an inbox, from which it answers the checks of restored sagas.
     #[prost(bool, tag = "10")]
     pub answers_checks: bool,
+    /// The most bytes that the first message may take in the answer. A queue whose next one is larger is passed over. 0: no limit.
+    #[prost(uint64, tag = "11")]
+    pub max_first_bytes: u64,
 }
 
 /// The messages received. [`Query::Deliver`](crate::Query::Deliver) makes deliveries of the leases.
@@ -219,6 +222,8 @@ struct Delivered {
     passed: usize,
     /// Whether it goes on to another queue.
     has_room: bool,
+    /// The bytes of the last message that `max_first_bytes` has kept out.
+    too_large: Option<u64>,
 }
 
 impl Delivered {
@@ -229,7 +234,17 @@ impl Delivered {
         };
         let max_bytes = if command.max_bytes == 0 { default_bytes } else { command.max_bytes };
         let max = usize::try_from(command.max).unwrap_or(limits::BATCH).min(limits::BATCH);
-        Self { received: Received::default(), count: 0, max, bytes, max_bytes, expired: 0, passed: 0, has_room: true }
+        Self {
+            received: Received::default(),
+            count: 0,
+            max,
+            bytes,
+            max_bytes,
+            expired: 0,
+            passed: 0,
+            has_room: true,
+            too_large: None,
+        }
     }
 
     /// Whether a message that takes `bytes` of the answer fits. The first message always does.
@@ -383,6 +398,10 @@ fn deliver(txn: &mut Txn<'_>, visit: Visit, command: &Receive, delivered: &mut D
             Rules::Current => size::delivery(&message, &txn.existing_queue(id)?.config.name),
         };
         let bytes = bytes.saturating_add(progress_bytes(txn, place, is_returned || message.origin.is_some())?);
+        if delivered.count == 0 && (1..bytes).contains(&command.max_first_bytes) {
+            delivered.too_large = Some(bytes);
+            return Ok(true);
+        }
         if !delivered.fits(bytes) {
             return Ok(false);
         }
@@ -418,6 +437,21 @@ pub(crate) fn lease_next(txn: &mut Txn<'_>, id: QueueId, worker: String) -> Resu
     let Some(handle) = delivered.received.handles.first() else { return Ok(None) };
     let key = keys::lease(id, handle.place.sequence);
     Ok(Some(LeasedMessage { place: message::place(&handle.place, &key)?, lease: txn.existing("a new lease", &key)? }))
+}
+
+/// The bytes that a queue's next message takes in an answer, whatever the queue's limits. `None`: a receive would find none now.
+pub fn next_message_bytes(view: &dyn View, id: QueueId) -> Result<Option<u64>, Fault> {
+    let txn = &mut Txn::begin(view, LogPosition { term: 0, index: u64::MAX })?;
+    if !serves(txn, id)? {
+        return Ok(None);
+    }
+    // No message is that small, so none is leased.
+    let command = Receive { max: 1, max_first_bytes: 1, answers_checks: true, ..Receive::default() };
+    let mut delivered = Delivered::new(&command, txn.rules);
+    match deliver(txn, Visit::whole(id), &command, &mut delivered) {
+        Ok(_) | Err(Error::Rejected(_)) => Ok(delivered.too_large),
+        Err(Error::Fault(fault)) => Err(fault),
+    }
 }
 
 /// Acks a message as it is received.
@@ -494,6 +528,7 @@ fn grant(
         signalled: false,
         grace_ms: 0,
         abandoned: false,
+        repeated: false,
         key,
         enqueued_at_ms: if txn.header.has(Feature::EnqueueTimeInLeases) { message.enqueued_at_ms } else { 0 },
     };

@@ -18,7 +18,7 @@ use crate::queue::report::{self, Report};
 use crate::queue::retry::{self, FailedAttempt};
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{dead_letter, finish, freeze, hold, index, message, message_ttl, overdue, retained_outcomes};
-use crate::rejection::{Rejection, RejectionRecord, invalid};
+use crate::rejection::{LeaseLost, Rejection, RejectionRecord, invalid};
 use crate::state::Txn;
 use crate::time::timer::Timer;
 use crate::{keys, limits, saga};
@@ -98,7 +98,12 @@ pub struct Unavailable {
 
 /// The message is given back.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub struct Release {}
+pub struct Release {
+    /// Whether it is refused if a repeat of the receive has got the lease. A node that could not deliver a reply says so: the client may
+    /// have asked another node, and be working on the message.
+    #[prost(bool, tag = "1")]
+    pub unless_repeated: bool,
+}
 
 /// The lease is extended.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -183,12 +188,15 @@ pub struct Extended {
 pub(crate) fn run(txn: &mut Txn<'_>, part: &Settle) -> Result<SettleOutcome, Error> {
     let verdict = check(part)?;
     let mut leased = lease::prove(txn, &part.token, matches!(verdict, Verdict::Ack(_)))?;
+    if leased.lease.repeated && matches!(verdict, Verdict::Release(Release { unless_repeated: true })) {
+        return Err(Rejection::LeaseLost(LeaseLost { receive_count: Some(leased.lease.receive_count) }).into());
+    }
     if let Some(report) = &part.report {
         report::keep(txn, &mut leased, report)?;
     }
     // A check calls no partner, so its answer must not close a breaker or end the hold of a key.
     let says_nothing = leased.lease.is_check && !matches!(verdict, Verdict::Extend(_) | Verdict::Unavailable(_));
-    let signal = if says_nothing { &Verdict::Release(Release {}) } else { verdict };
+    let signal = if says_nothing { &Verdict::Release(Release::default()) } else { verdict };
     let is_known = key::hold::settled(txn, &leased, signal)?;
     let breakers = breaker_signals::lease_ended(txn, &leased, LeaseEnd::settled(signal, is_known))?;
     Ok(match verdict {

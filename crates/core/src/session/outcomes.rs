@@ -114,6 +114,7 @@ pub(super) fn repeat(txn: &mut Txn<'_>, id: &RequestId, outcome: OutcomeRecord) 
         for handle in received.handles {
             if let Some(lease) = lease::live(txn, &handle)? {
                 live.push(Handle { deadline_ms: lease.deadline_ms, ..handle });
+                lease::note_repeat(txn, &handle, lease);
             }
         }
         reply.answered = Some(Answered::Received(live.into()));

@@ -53,7 +53,7 @@ fn bucket(txn: &Txn<'_>) -> u64 {
     txn.header.lease_ms.checked_div(limits::TOKEN_BUCKET_MS).unwrap_or_default()
 }
 
-/// The first outcome of a repeated request; `None`: the request is new. Changes nothing.
+/// The first outcome of a repeated request; `None`: the request is new.
 pub(crate) fn find(txn: &mut Txn<'_>, id: &RequestId) -> Result<Option<Reply>, Error> {
     if id.seq != 0 {
         return Err(invalid("request_id", "expected a session or 16 bytes, but there are both").into());

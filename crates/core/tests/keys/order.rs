@@ -134,7 +134,7 @@ fn shops() -> [Shop; 3] {
 
 fn release(shop: &mut Shop, deliveries: &[Delivery]) {
     for delivery in deliveries {
-        shop.settles(delivery, Verdict::Release(Release {}));
+        shop.settles(delivery, Verdict::Release(Release::default()));
     }
 }
 
@@ -189,7 +189,7 @@ fn an_empty_queue_forgets_its_rank() {
     assert_eq!(["b", "a"].map(|name| shop.works(name).len()), [1, 1]);
     flood(&mut shop, "ab", 2);
     let [first, second] = <[_; 2]>::try_from(receive(&mut shop, "a", 2)).expect("two steps");
-    shop.settles(&first, Verdict::Release(Release {}));
+    shop.settles(&first, Verdict::Release(Release::default()));
     shop.settles(&second, output(""));
     assert_eq!(step_of(&receive(&mut shop, "ab", 1)[0]).1, "s1");
 }

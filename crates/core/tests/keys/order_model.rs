@@ -162,7 +162,7 @@ impl History {
     fn settle(&mut self) {
         let (job, delivery) = self.running.swap_remove(self.dice.below(self.running.len()));
         if self.dice.one_in(8) {
-            self.real.settles(&[delivery], &Verdict::Release(Release {}));
+            self.real.settles(&[delivery], &Verdict::Release(Release::default()));
             return self.queue_of(job).add(Job { was_released: true, ..job });
         }
         let fails = !job.is_undo && !job.was_released && self.dice.one_in(5);

@@ -48,7 +48,7 @@ fn the_saga_goes_on_in_time_and_the_slot_is_free_when_the_work_ends() {
     let late = shop.settles(&running, output(""));
     assert!(matches!(late, SettleOutcome::Rejected(it) if matches!(it.rejection, Some(Rejection::LeaseLost(_)))));
     assert!(receive(&mut shop).is_none());
-    assert!(matches!(shop.settles(&running, Verdict::Release(Release {})), SettleOutcome::Dropped(_)));
+    assert!(matches!(shop.settles(&running, Verdict::Release(Release::default())), SettleOutcome::Dropped(_)));
     assert!(receive(&mut shop).is_some());
     assert_eq!(shop.works("label.undo").len(), 0);
 }

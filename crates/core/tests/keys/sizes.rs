@@ -76,7 +76,7 @@ fn independent_acks_that_do_not_fit_can_be_sent_again() {
 
 #[test]
 fn a_thousand_leases_are_given_back_at_once() {
-    assert_eq!(settles_a_thousand(&Verdict::Release(Release {})).info("labels").stats.ready, 1_000);
+    assert_eq!(settles_a_thousand(&Verdict::Release(Release::default())).info("labels").stats.ready, 1_000);
     assert_eq!(settles_a_thousand(&Verdict::Retry(Retry::default())).info("labels").stats.delayed, 1_000);
 }
 

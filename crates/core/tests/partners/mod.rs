@@ -228,7 +228,7 @@ fn a_released_probe_is_followed_by_another() -> Result<(), String> {
     story.pass(5_000)?;
     let probe = story.receive(3)?;
     assert_eq!((probe.len(), story.receive(3)?.len()), (1, 0));
-    story.settle(probe, &Verdict::Release(Release {}))?;
+    story.settle(probe, &Verdict::Release(Release::default()))?;
     assert_eq!(story.receive(3)?.len(), 1);
     Ok(())
 }

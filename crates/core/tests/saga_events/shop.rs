@@ -93,8 +93,12 @@ impl Shop {
     }
 
     pub(crate) fn tries(&mut self, command: Command) -> Result<Answered, Rejection> {
+        self.requests(Request::anonymous(command))
+    }
+
+    pub(crate) fn requests(&mut self, request: Request) -> Result<Answered, Rejection> {
         self.at.index += 1;
-        let entry = Entry::new(Timestamp(self.now), vec![Request::anonymous(command)]);
+        let entry = Entry::new(Timestamp(self.now), vec![request]);
         let mut outcome = apply(&self.view, self.at, &entry).expect("no fault");
         self.view.commit(&outcome.writes);
         check_all(&self.view).expect("the state is whole");

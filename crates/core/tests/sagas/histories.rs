@@ -506,7 +506,7 @@ fn an_event_takes_no_place_from_a_saga() -> Done {
     start(&mut world)?;
     do_one(&mut world, "stock.reserve")?;
     let token = receive(&mut world, "payment.authorise")?;
-    settle(&mut world, &token, Verdict::Release(Release {}))?;
+    settle(&mut world, &token, Verdict::Release(Release::default()))?;
     let event = Content { body: "half price".into(), ..Content::default() };
     let publish = Publish { topic, message: Some(event), ..Publish::default() };
     let published = Command::Commit(Commit { publish: vec![publish], ..Commit::default() });

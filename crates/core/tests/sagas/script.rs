@@ -219,7 +219,7 @@ impl ScriptRunner {
             "nack" => Verdict::Retry(Retry { failure: Some(failure()), delay_ms: Some(60_000) }),
             "reject" => Verdict::Reject(failure()),
             "no-effect" => Verdict::NoEffect(failure()),
-            "release" => Verdict::Release(Release {}),
+            "release" => Verdict::Release(Release::default()),
             _ => Verdict::Extend(Extend { lease_ms: 600_000, overdue: false }),
         };
         let skip = args.take_key("skip").map(|step| {

@@ -436,7 +436,7 @@ fn verdict(world: &World, worked: Worked) -> Verdict {
         Worked::Retry => Verdict::Retry(Retry { failure: Some(failure), delay_ms: None }),
         Worked::NoEffect if world.now.knows_orders => Verdict::NoEffect(Failure { code: "DECLINED".into(), ..failure }),
         Worked::Reject | Worked::NoEffect => Verdict::Reject(Failure { code: "NEVER".into(), ..failure }),
-        Worked::Release => Verdict::Release(Release {}),
+        Worked::Release => Verdict::Release(Release::default()),
         Worked::Extend => Verdict::Extend(Extend {
             overdue: world.now.limits_running_work && world.log.len().is_multiple_of(2),
             lease_ms: 40_000,

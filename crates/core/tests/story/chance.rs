@@ -189,7 +189,7 @@ pub(super) fn verdict() -> impl Strategy<Value = Verdict> {
         5 => (proptest::option::weighted(0.5, failure.clone()), proptest::option::weighted(0.3, delay))
             .prop_map(|(failure, delay_ms)| Verdict::Retry(Retry { failure, delay_ms })),
         4 => failure.prop_map(Verdict::Reject),
-        2 => Just(Verdict::Release(Release {})),
+        2 => Just(Verdict::Release(Release::default())),
         2 => (0u8..6, failure_again).prop_map(|(of, failure)| {
             let dependency = ["gateway", "nobody"].get(of as usize).copied().unwrap_or_default().into();
             Verdict::Unavailable(Unavailable { dependency, failure, delay_ms: 0 })
@@ -425,7 +425,7 @@ pub(crate) fn held_story(scenes: usize) -> impl Strategy<Value = Vec<Scene>> {
     let verdict = prop_oneof![
         4 => Just(Verdict::Unavailable(Unavailable::default())),
         2 => Just(Verdict::Ack(Ack::default())),
-        1 => Just(Verdict::Release(Release {})),
+        1 => Just(Verdict::Release(Release::default())),
         1 => verdict(),
     ];
     let settling = (any::<u8>(), verdict).prop_map(|(pick, verdict)| Settling { which: Which::Live(pick), verdict });

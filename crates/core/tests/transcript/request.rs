@@ -201,7 +201,7 @@ impl ScriptRunner {
                 let delay_ms = args.take_key("delay").map_or(Ok(0), millis)?;
                 Verdict::Unavailable(Unavailable { dependency, failure, delay_ms })
             }
-            "release" => Verdict::Release(Release {}),
+            "release" => Verdict::Release(Release::default()),
             _ => Verdict::Extend(Extend {
                 overdue: args.take_key("overdue") == Some("yes"),
                 lease_ms: args.take_key("lease").map_or(Ok(0), millis)?,
@@ -279,7 +279,7 @@ impl ScriptRunner {
                 "ack" => Verdict::Ack(Ack::default()),
                 "retry" => Verdict::Retry(Retry::default()),
                 "reject" => Verdict::Reject(Failure::default()),
-                "release" => Verdict::Release(Release {}),
+                "release" => Verdict::Release(Release::default()),
                 "extend" => Verdict::Extend(Extend::default()),
                 _ => return Err(format!("a commit has no {word:?}").into()),
             };

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use ticketrail_core::command::{Commit, Release, ReleaseSingleton, Settle, Verdict};
 use ticketrail_core::reply::{Handle, SingletonLease};
-use ticketrail_core::{Command, RequestId, limits};
+use ticketrail_core::{Command, Feature, RequestId, limits};
 use tokio::sync::Notify;
 
 use crate::leader::in_flight::{InFlight, RequestKey, key_of};
@@ -20,6 +20,22 @@ use crate::system::broken::Broken;
 /// Tokens, and singletons, that may wait to be released through the leader. Leases beyond that are left to expire.
 const WAITING: usize = 100_000;
 
+/// Whether another attempt of a receive may deliver the leases that this one could not.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Repeats {
+    /// Its request id is known elsewhere. `apply` keeps the leases that a repeat has got.
+    Possible,
+    /// Only this node could repeat it, and will not.
+    Over,
+}
+
+impl Repeats {
+    /// For a receive that has arrived with this request id.
+    pub(crate) fn of(id: Option<RequestId>) -> Self {
+        if id.is_some() { Self::Possible } else { Self::Over }
+    }
+}
+
 /// Where leases are handed in to be released.
 pub(crate) struct LeaseReleases {
     state: Arc<dyn AppliedState>,
@@ -29,7 +45,7 @@ pub(crate) struct LeaseReleases {
     /// The requests whose leases only their first attempt has, which has not handed them out yet.
     claims: Mutex<BTreeSet<RequestKey>>,
     /// Tokens of leases that another node granted. They are released through the leader.
-    tokens: Mutex<Vec<Bytes>>,
+    tokens: Mutex<Vec<(Bytes, Repeats)>>,
     singletons: Mutex<Vec<ReleaseSingleton>>,
     given: Notify,
     /// Whether the command that [`next`](Self::next) returned last is still in progress.
@@ -65,7 +81,8 @@ impl LeaseReleases {
             return None;
         }
         tracing::debug!(count = tokens.len(), "releases the leases of a receiver that has gone");
-        let (pending, waiting) = PendingRequest::own(commit(tokens));
+        let (pending, waiting) =
+            PendingRequest::own(self.commit(tokens.into_iter().map(|token| (token, Repeats::of(id)))));
         self.queue.push_own(vec![pending]);
         Some(waiting)
     }
@@ -92,10 +109,10 @@ impl LeaseReleases {
     }
 
     /// Queues leases of another node to be released soon.
-    pub(crate) fn give_back(&self, tokens: impl IntoIterator<Item = Bytes>) {
+    pub(crate) fn give_back(&self, tokens: impl IntoIterator<Item = Bytes>, repeats: Repeats) {
         let mut waiting = self.tokens.lock();
         let room = WAITING.saturating_sub(waiting.len());
-        waiting.extend(tokens.into_iter().take(room));
+        waiting.extend(tokens.into_iter().take(room).map(|token| (token, repeats)));
         let any = !waiting.is_empty();
         drop(waiting);
         if any {
@@ -127,22 +144,26 @@ impl LeaseReleases {
                 tracing::debug!(epoch = release.epoch, "has the singleton of a caller that has gone released");
                 return Command::ReleaseSingleton(release);
             }
-            let tokens: Vec<Bytes> = {
+            let tokens: Vec<_> = {
                 let mut waiting = self.tokens.lock();
                 let many = waiting.len().min(limits::BATCH);
                 waiting.drain(..many).collect()
             };
             if !tokens.is_empty() {
                 tracing::debug!(count = tokens.len(), "has the leases of a receiver that has gone released");
-                return commit(tokens);
+                return self.commit(tokens);
             }
             self.is_returning.store(false, Ordering::SeqCst);
             self.given.notified().await;
         }
     }
-}
 
-fn commit(tokens: impl IntoIterator<Item = Bytes>) -> Command {
-    let release = |token| Settle { token, verdict: Some(Verdict::Release(Release {})), report: None };
-    Command::Commit(Commit { settle: tokens.into_iter().map(release).collect(), ..Commit::default() })
+    fn commit(&self, tokens: impl IntoIterator<Item = (Bytes, Repeats)>) -> Command {
+        let knows_repeats = self.state.clock().is_ok_and(|clock| Feature::RepeatedLeases.is_in(clock.entry_format));
+        let release = |(token, repeats)| {
+            let unless_repeated = knows_repeats && repeats == Repeats::Possible;
+            Settle { token, verdict: Some(Verdict::Release(Release { unless_repeated })), report: None }
+        };
+        Command::Commit(Commit { settle: tokens.into_iter().map(release).collect(), ..Commit::default() })
+    }
 }

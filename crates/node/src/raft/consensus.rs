@@ -198,6 +198,9 @@ pub(crate) trait AppliedState: Send + Sync + 'static {
     /// Whether this is one of them. The queue need not exist.
     fn feeds_saga(&self, queue: &QueueRef) -> Result<bool, Fault>;
 
+    /// As [`ticketrail_core::next_message_bytes`].
+    fn next_message_bytes(&self, queue: QueueId) -> Result<Option<u64>, Fault>;
+
     /// As [`ticketrail_core::ready_after`], if that is little work and needs no disk. Otherwise empty.
     fn ready_after(&self, _commit: &Commit) -> Vec<(QueueRef, u64)> {
         Vec::new()
@@ -325,6 +328,10 @@ impl AppliedState for AnyState {
 
     fn feeds_saga(&self, queue: &QueueRef) -> Result<bool, Fault> {
         self.read(|view| ticketrail_core::feeds_saga(view, queue))
+    }
+
+    fn next_message_bytes(&self, queue: QueueId) -> Result<Option<u64>, Fault> {
+        self.read(|view| ticketrail_core::next_message_bytes(view, queue))
     }
 
     fn next_topic_job(&self, disk_low: bool) -> Result<Option<Timestamp>, Fault> {

@@ -70,7 +70,7 @@ impl Shared {
     }
 
     /// The format of the cluster, as far as this node has applied the log.
-    fn entry_format(&self) -> Result<u32, CallError> {
+    pub(crate) fn entry_format(&self) -> Result<u32, CallError> {
         self.state.clock().map(|clock| clock.entry_format).map_err(|fault| self.fault(&fault))
     }
 

@@ -19,7 +19,7 @@ use crate::call::room::{Room, shrink};
 use crate::call::sessions::{Slot, is_spoiled};
 use crate::call::{CallError, Deliveries, ReceiveCall, ReceiveError, Unavailable};
 use crate::leader::batching::handles_of;
-use crate::leader::lease_release::LeaseReleases;
+use crate::leader::lease_release::{LeaseReleases, Repeats};
 use crate::leader::proposal_queue::{ReplyReceiver, RequestOutcome, reply_channel};
 use crate::leader::waiting_receives::{ReceiveId, TURN, Ticket, WaitingReceive};
 use crate::request::attempt::{Attempt, Route, Target};
@@ -232,6 +232,7 @@ impl Shared {
             // The leader waits up to `GRACE` for a receive that it has proposed. `PATIENCE` is for its answer to travel here.
             answer_by: waits_until.max(self.config.clock.now()) + GRACE + PATIENCE,
             reply_room: reply_room.map(|(by, room)| (room, by)),
+            repeats: Repeats::of(receiving.call.id),
         };
         let before = self.config.clock.now().duration_since(receiving.begun);
         let polled = self.poll_at(bound, &request, receiving.repeat, (deadline, receiving.call.auto_create)).await;
@@ -272,6 +273,7 @@ impl Shared {
             asked.tries_small = receiving.tries_small;
             asked.body_bytes = self.config.max_body_bytes.max(limits::BODY_BYTES);
             let mut receive = receiving.call.receive.clone();
+            receive.max_first_bytes = self.max_first_bytes(receiving);
             if self.disk.is_very_low() {
                 strip_name(&mut receive.worker);
             }
@@ -335,7 +337,12 @@ impl Shared {
                     receiving.repeat = false;
                     // A receive must not hold a request number while it waits.
                     receiving.slot = None;
-                    if self.config.clock.now() >= deadline {
+                    if receiving.tries_small {
+                        // The next message may have been too large.
+                        if let Some(ended) = self.until_room_to_propose(receiving).await {
+                            return ended;
+                        }
+                    } else if self.config.clock.now() >= deadline {
                         return self.nothing(false);
                     }
                 }

@@ -76,7 +76,7 @@ async fn what_is_released_is_ready_again_and_nothing_is_counted() {
     let rig = Rig::start().await;
     rig.enqueue("orders", "one").await;
     let first = rig.receive("orders", 1_000).await;
-    let release = Verdict::Release(ticketrail_core::command::Release {});
+    let release = Verdict::Release(ticketrail_core::command::Release::default());
     assert!(matches!(rig.settle(&first[0], release).await, SettleOutcome::Readied(_)));
     let second = rig.receive("orders", 1_000).await;
     assert_eq!((second[0].receive_count, second[0].failures), (2, 0));

@@ -172,13 +172,9 @@ impl Listening {
         self.share.room().await;
         // If the queue of a subscriber that listens is gone, its presence makes another one.
         let auto_create = !self.channel.is_stored;
-        // An ack at once needs room for the largest answer, but a lease only for its own.
-        let receive =
-            Receive { auto_ack: self.receive.auto_ack && self.share.fits(usize::MAX), ..self.receive.clone() };
-        let call = ReceiveCall { receive, id: None, repeat: false, wait: WAIT, auto_create };
-        // If the client runs out of room meanwhile, the receive starts again with leases, before the events expire.
-        let (handle, patience) = (&self.work.queue.handle, if call.receive.auto_ack { AGAIN } else { WAIT });
-        match receiving::with_patience(handle, &self.share, call, patience).await {
+        let call = ReceiveCall { receive: self.receive.clone(), id: None, repeat: false, wait: WAIT, auto_create };
+        let handle = &self.work.queue.handle;
+        match receiving::with_patience(handle, &self.share, call, WAIT).await {
             Ok(received) => {
                 for event in received.deliveries {
                     let taken = self.taken(event);

@@ -515,7 +515,7 @@ fn a_purged_or_overdue_check_halts_a_saga_although_it_was_vouched_for() -> Done 
         |world| {
             let taken = deliveries(world, with_inbox(VOID, 1))?;
             world.play(Command::PurgeQueue(PurgeQueue { queue: Some(queue(VOID)) })).map(drop)?;
-            settle_all(world, &taken, &Verdict::Release(ticketrail_core::command::Release {}))
+            settle_all(world, &taken, &Verdict::Release(ticketrail_core::command::Release::default()))
         },
         |world| {
             world.play(Command::PurgeQueue(PurgeQueue { queue: Some(queue(VOID)) })).and_then(|_| world.pass(10_000))

@@ -29,6 +29,7 @@ use super::{longest_silence, wire};
 use crate::call::caller::{Caller, count_down, room_for};
 use crate::call::room::{self, ROOM_EVERY};
 use crate::call::{CallError, Done, Unavailable};
+use crate::leader::lease_release::Repeats;
 use crate::peer::connections::{MESSAGE_BYTES, PeerChannel, Peers};
 use crate::raft::consensus::RaftStatus;
 use crate::request::attempt::Attempt;
@@ -235,12 +236,14 @@ pub(crate) struct ForwardLimits {
     pub(crate) answer_by: Instant,
     /// For a poll: the client's room, and until when the poll waits for some.
     pub(crate) reply_room: Option<(room::Room, Instant)>,
+    /// For a poll: whether the client can repeat it.
+    pub(crate) repeats: Repeats,
 }
 
 impl ForwardLimits {
     /// For a call that ends at `deadline`, with or without a stream.
     pub(crate) fn until(deadline: Instant, leader: u64, seen: RaftStatus) -> Self {
-        Self { leader, seen, line_by: deadline, answer_by: deadline, reply_room: None }
+        Self { leader, seen, line_by: deadline, answer_by: deadline, reply_room: None, repeats: Repeats::Over }
     }
 }
 
@@ -315,7 +318,7 @@ impl Shared {
             Err(attempt) => return attempt,
         };
         let now = self.config.clock.now();
-        let Some(mut asking) = line.ask(what(now), room, bound.reply_room.as_ref().map(|(room, _)| room), now) else {
+        let Some(mut asking) = line.ask(what(now), room, &bound, now) else {
             return Attempt::Elsewhere(None);
         };
         tokio::select! {

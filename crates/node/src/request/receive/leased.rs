@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ticketrail_core::limits::SMALL_ANSWER_BYTES;
 use ticketrail_core::query::Delivery;
 use ticketrail_core::reply::{Handle, Received};
 use ticketrail_core::{Fault, Reply, RequestId};
@@ -68,8 +69,11 @@ impl Shared {
                     let origin = self.origin_of(term);
                     return Attempt::Done(Ok(Deliveries { deliveries, reply: Some(reply), origin, waited }));
                 }
-                // The client was short of room before, so a wait would only keep the messages from other workers.
-                Ok(Read::TooLarge { tokens, .. }) if receiving.tries_small || reply.replayed => break tokens,
+                Ok(Read::TooLarge { tokens, .. }) if reply.replayed => break tokens,
+                // An older format has no `max_first_bytes`. A wait would only keep the message from other workers.
+                Ok(Read::TooLarge { tokens, bytes, .. }) if receiving.tries_small && bytes > SMALL_ANSWER_BYTES => {
+                    break tokens;
+                }
                 Ok(Read::TooLarge { room, bytes, lease, tokens }) => {
                     // Most of the lease is for the work.
                     let longest = self.config.clock.now() + ROOM_GRACE.min(lease / 4);

@@ -1,17 +1,21 @@
 //! What a receive does while its caller has no room for the reply.
 //!
 //! A release has a price: it counts as a receive, uses up a delivery of a rate limit, and puts a saga's step in doubt. So a receive is
-//! proposed only if its reply will probably fit.
+//! proposed only if its reply fits at that time.
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use ticketrail_core::command::QueueRef;
 use ticketrail_core::limits::SMALL_ANSWER_BYTES;
+use ticketrail_core::{Fault, Feature};
 use tokio::time::{sleep, timeout};
 
 use super::LongPoll;
 use crate::call::room::{ROOM_EVERY, Room};
 use crate::call::{CallError, Deliveries, ReceiveError, Unavailable};
+use crate::leader::lease_release::Repeats;
+use crate::raft::consensus::AppliedState;
 use crate::request::attempt::Attempt;
 use crate::request::shared::Shared;
 use crate::system::clock::Instant;
@@ -50,39 +54,40 @@ impl LongPoll {
 impl Shared {
     /// Waits until the leader may be able to serve the receive. Otherwise returns the end of the attempt.
     pub(super) async fn until_room_to_forward(&self, receiving: &LongPoll) -> Option<Polled> {
-        let (room, bytes) =
-            (receiving.room_to_propose()?, if receiving.call.receive.auto_ack { usize::MAX } else { 1 });
-        ended(self.look_until(receiving.room_by(), || room.fits(bytes)).await)
+        let room = receiving.room_to_propose()?;
+        ended(self.look_until(receiving.room_by(), || room.fits(1)).await)
     }
 
     /// Waits until a receive that was withdrawn should try again. Otherwise returns the end of the attempt.
     pub(super) async fn until_room_to_propose(&self, receiving: &mut LongPoll) -> Option<Polled> {
         let (room, by) = (receiving.room.clone()?, receiving.room_by());
-        receiving.tries_small = false;
-        // The first wait lets an enqueue in flight be applied.
-        let mut wait = ROOM_EVERY;
+        // The shorter wait lets an enqueue in flight be applied.
+        let mut wait = if std::mem::take(&mut receiving.tries_small) { SHORTEST_RETRY } else { ROOM_EVERY };
         loop {
             let fits = self.look_until(by.min(self.config.clock.now() + wait), || room.fits(usize::MAX)).await;
             if fits != Ok(false) || self.config.clock.now() >= by {
                 return ended(fits);
             }
-            // Messages that are acked at once cannot be given back, whatever their size.
-            if !receiving.call.receive.auto_ack && room.fits(1) {
-                let bytes = self.message_bytes(receiving);
-                if bytes.is_none_or(|bytes| bytes < SMALL_ANSWER_BYTES as u64) {
-                    receiving.tries_small = bytes.is_some();
-                    return None;
+            wait = if room.fits(1) {
+                let (state, queues) = (self.state.clone(), receiving.call.receive.queues.clone());
+                match self.config.work.run(move || smallest_next(&*state, &queues)).await {
+                    Ok(Some(bytes)) if bytes > SMALL_ANSWER_BYTES as u64 => LONGEST_RETRY,
+                    Ok(bytes) => {
+                        receiving.tries_small = bytes.is_some() || receiving.repeat;
+                        return None;
+                    }
+                    Err(fault) => return Some(Attempt::Failed(self.fault(&fault))),
                 }
-            }
-            wait = LONGEST_RETRY;
+            } else {
+                SHORTEST_RETRY
+            };
         }
     }
 
-    /// The largest mean message size among the receive's queues. `None`: no message is ready.
-    fn message_bytes(&self, receiving: &LongPoll) -> Option<u64> {
-        let queues = receiving.call.receive.queues.iter().filter_map(|queue| self.state.queue(queue).ok().flatten());
-        let ready = queues.map(|queue| queue.stats).filter(|stats| stats.ready > 0);
-        ready.map(|stats| stats.bytes / (stats.ready + stats.delayed + stats.blocked + stats.leased)).max()
+    /// The limit for the first message of the next attempt. Another receive may get the small message that this one has seen.
+    pub(super) fn max_first_bytes(&self, receiving: &LongPoll) -> u64 {
+        let is_known = || self.entry_format().is_ok_and(|format| Feature::SmallReceives.is_in(format));
+        if receiving.tries_small && is_known() { SMALL_ANSWER_BYTES as u64 } else { 0 }
     }
 
     /// Whether a condition comes to hold `by` that time. It fails if the node closes its receives.
@@ -108,7 +113,7 @@ impl Shared {
             (NoRoom::Leased(_), Some(_)) => (receiving.repeat, receiving.arrival) = (true, None),
             // Only this node could repeat the request.
             (NoRoom::Leased(tokens), None) => {
-                self.releases.give_back(tokens);
+                self.releases.give_back(tokens, Repeats::Over);
                 receiving.start_over();
             }
         }
@@ -125,6 +130,18 @@ impl Shared {
         let error = self.final_error(CallError::Overloaded { queued_bytes: self.queue.bytes() }, in_doubt);
         ReceiveError { error, lacks_room: !in_doubt }
     }
+}
+
+/// The bytes of the smallest among the next messages of these queues. `None`: no message is ready.
+fn smallest_next(state: &dyn AppliedState, queues: &[QueueRef]) -> Result<Option<u64>, Fault> {
+    let mut sizes = Vec::new();
+    for queue in queues {
+        if let Some(info) = state.queue(queue)?.filter(|info| info.paused.is_none() && info.stats.ready > 0) {
+            // A key may get its turn only at the time of the next entry.
+            sizes.push(state.next_message_bytes(info.id)?.unwrap_or(0));
+        }
+    }
+    Ok(sizes.into_iter().min())
 }
 
 /// The end of an attempt whose wait for room has failed.

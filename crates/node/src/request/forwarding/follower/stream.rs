@@ -7,10 +7,9 @@ use parking_lot::Mutex;
 use ticketrail_proto::raft::{self as pb, forward_reply::Outcome, forward_request::What};
 use tokio::sync::{Notify, oneshot};
 
-use super::Room;
 use super::pauses::Pauses;
-use crate::call::room;
-use crate::leader::lease_release::LeaseReleases;
+use super::{ForwardLimits, Room};
+use crate::leader::lease_release::{LeaseReleases, Repeats};
 use crate::request::attempt::Attempt;
 use crate::request::forwarding::wire;
 use crate::system::clock::Instant;
@@ -38,6 +37,7 @@ struct StreamState {
 struct UnansweredCall {
     sent: bool,
     owner: Owner,
+    repeats: Repeats,
     _room: Room,
 }
 
@@ -71,7 +71,7 @@ impl LeaderStream {
         self: &Arc<Self>,
         what: What,
         room: Room,
-        reply_room: Option<&room::Room>,
+        bound: &ForwardLimits,
         now: Instant,
     ) -> Option<ForwardedCall> {
         let mut inner = self.inner.lock();
@@ -84,14 +84,17 @@ impl LeaderStream {
         inner.last += 1;
         let call = inner.last;
         let (owner, answer) = oneshot::channel();
-        inner.calls.insert(call, UnansweredCall { sent: false, owner: Owner::Waiting(owner), _room: room });
-        if let Some(reply_room) = reply_room {
+        inner.calls.insert(
+            call,
+            UnansweredCall { sent: false, owner: Owner::Waiting(owner), repeats: bound.repeats, _room: room },
+        );
+        if let Some((reply_room, _)) = &bound.reply_room {
             inner.pauses.watch(call, reply_room);
         }
         inner.out.push_back((call, what));
         drop(inner);
         self.filled.notify_one();
-        Some(ForwardedCall { line: self.clone(), call, answer })
+        Some(ForwardedCall { line: self.clone(), call, answer, repeats: bound.repeats })
     }
 
     /// The next message to send. `None`: the stream is closed.
@@ -160,11 +163,15 @@ impl LeaderStream {
 
     /// Passes an answer of the leader on to its attempt.
     pub(super) fn told(&self, call: u64, mut outcome: Outcome) {
-        if self.inner.lock().pauses.answered(call, &mut outcome) {
+        let dropped = self.inner.lock().pauses.drop_unfit(call, &mut outcome);
+        if !dropped.is_empty() {
+            self.releases.give_back(dropped, Repeats::Possible);
+        }
+        if self.inner.lock().pauses.answered(call, &outcome) {
             self.filled.notify_one();
         }
         // The call counts as in flight until its leases are handed on, because a shutdown waits for both.
-        let Some(UnansweredCall { owner, _room, .. }) = self.inner.lock().calls.remove(&call) else { return };
+        let Some(UnansweredCall { owner, repeats, _room, .. }) = self.inner.lock().calls.remove(&call) else { return };
         let unread = match owner {
             Owner::Waiting(owner) => match owner.send(CallAnswer::Answer(outcome)) {
                 Err(CallAnswer::Answer(outcome)) => outcome,
@@ -173,7 +180,7 @@ impl LeaderStream {
             Owner::Gone => outcome,
             Owner::Moved => return,
         };
-        self.releases.give_back(wire::tokens(unread));
+        give_back(&self.releases, unread, repeats);
     }
 
     /// Closes the stream. The outcome of every call that was sent is then unknown.
@@ -205,6 +212,7 @@ impl LeaderStream {
 /// A call on a stream. Dropping it cancels the call at the leader.
 pub(super) struct ForwardedCall {
     line: Arc<LeaderStream>,
+    repeats: Repeats,
     pub(super) call: u64,
     pub(super) answer: oneshot::Receiver<CallAnswer>,
 }
@@ -228,7 +236,7 @@ impl Drop for ForwardedCall {
     fn drop(&mut self) {
         self.answer.close();
         if let Ok(CallAnswer::Answer(unread)) = self.answer.try_recv() {
-            self.line.releases.give_back(wire::tokens(unread));
+            give_back(&self.line.releases, unread, self.repeats);
         } else if !self.line.is_moved(self.call) {
             self.line.leave(self.call, Owner::Gone);
         }
@@ -239,6 +247,16 @@ impl LeaderStream {
     fn is_moved(&self, call: u64) -> bool {
         self.inner.lock().calls.get(&call).is_some_and(|out| matches!(out.owner, Owner::Moved))
     }
+}
+
+/// Releases the leases in an answer that no attempt reads.
+fn give_back(releases: &LeaseReleases, unread: Outcome, repeats: Repeats) {
+    let tokens = match (unread, repeats) {
+        // The leader has kept these for a repeat.
+        (Outcome::Refused(pb::Refused { no_room: Some(kept), .. }), Repeats::Over) => kept.tokens,
+        (unread, _) => wire::tokens(unread),
+    };
+    releases.give_back(tokens, repeats);
 }
 
 pub(super) fn attempt(told: Result<CallAnswer, oneshot::error::RecvError>) -> Attempt<Outcome> {

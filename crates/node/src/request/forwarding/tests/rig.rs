@@ -331,6 +331,10 @@ impl AppliedState for Behind {
         self.live.feeds_saga(queue)
     }
 
+    fn next_message_bytes(&self, queue: ticketrail_core::QueueId) -> Result<Option<u64>, Fault> {
+        self.live.next_message_bytes(queue)
+    }
+
     fn next_topic_job(&self, disk_low: bool) -> Result<Option<Timestamp>, Fault> {
         self.live.next_topic_job(disk_low)
     }

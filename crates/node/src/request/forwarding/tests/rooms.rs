@@ -47,9 +47,7 @@ async fn start_in_burst(leader: &Leader, id: Option<RequestId>) -> (Receiving, A
     (tokio::spawn(receiving), room)
 }
 
-/// Sends a large message, and then a small one, so that their mean size is small.
-async fn send_mixed(leader: &Leader) {
-    send_large(leader).await;
+async fn send_small(leader: &Leader) {
     call(&leader.handle, enqueue("orders", "small")).await.expect("an enqueue");
 }
 
@@ -129,15 +127,35 @@ async fn with_room_for_a_small_reply_a_receive_leaves_large_messages_alone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_message_among_small_ones_is_released_at_once_and_the_receive_goes_on() {
+async fn a_large_message_among_small_ones_is_left_to_others_and_the_receive_goes_on() {
     let (_net, leader, follower) = pair(simulated()).await;
-    for handle in [&leader.handle, &follower.handle] {
-        send_mixed(&leader).await;
-        let leasing = start(handle, &TestRoom::with(SMALL_ANSWER_BYTES), lease(None));
-        pass_async(Duration::from_millis(500)).await;
-        assert_eq!(counts(start(handle, &TestRoom::with(usize::MAX), lease(None))).await, [(2, 0)]);
-        assert_eq!(counts(leasing).await, [(1, 0)]);
+    for (handle, auto_ack) in [&leader.handle, &follower.handle].into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        send_small(&leader).await;
+        send_large(&leader).await;
+        send_small(&leader).await;
+        let mut call = lease(None);
+        call.receive.auto_ack = auto_ack;
+        // Both see the first message.
+        let both = [(); 2].map(|()| start(handle, &TestRoom::with(SMALL_ANSWER_BYTES), call.clone()));
+        pass_async(Duration::from_secs(3)).await;
+        assert_eq!(ready(&leader).await, 2);
+        assert_eq!(counts(start(handle, &TestRoom::with(usize::MAX), lease(None))).await, [(1, 0)]);
+        for receiving in both {
+            assert_eq!(bodies(&receiving.await.expect("no panic").expect("a delivery")), [b"small"]);
+        }
     }
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_small_message_before_large_ones_is_delivered() {
+    let (_net, leader, follower) = pair(simulated()).await;
+    send_small(&leader).await;
+    for _ in 0..3 {
+        send_large(&leader).await;
+    }
+    assert_eq!(counts(start(&follower.handle, &TestRoom::with(SMALL_ANSWER_BYTES), lease(None))).await, [(1, 0)]);
     follower.stop().await;
     leader.stop().await;
 }
@@ -196,11 +214,43 @@ async fn a_receive_takes_as_many_messages_as_fit_and_its_repeat_gets_the_same() 
 #[tokio::test(start_paused = true)]
 async fn a_receive_with_an_id_is_refused_only_after_its_release() {
     let (_net, leader, follower) = pair(simulated()).await;
-    send_mixed(&leader).await;
+    let id = Some(RequestId { session: session(&follower).await, seq: 1, ..RequestId::default() });
+    assert_no_room(start_in_burst(&leader, id).await.0).await;
+    assert_eq!(leased(&leader), 0);
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receive_that_is_refused_for_a_large_message_can_be_retried_with_its_id() {
+    let (_net, leader, follower) = pair(simulated()).await;
     for handle in [&leader.handle, &follower.handle] {
+        send_large(&leader).await;
         let id = Some(RequestId { session: session(&follower).await, seq: 1, ..RequestId::default() });
-        let refused = handle.receive_into(Some(TestRoom::with(SMALL_ANSWER_BYTES)), lease(id)).await;
-        assert_eq!((refused.expect_err("a refusal").lacks_room, leased(&leader)), (true, 0));
+        assert_no_room(start(handle, &TestRoom::with(SMALL_ANSWER_BYTES), lease(id))).await;
+        assert_eq!(counts(start(handle, &TestRoom::with(usize::MAX), lease(id))).await, [(1, 0)]);
+    }
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_releases_a_late_grant_unless_its_client_has_got_it_elsewhere() {
+    let (net, leader, follower) = pair(simulated()).await;
+    for is_repeated in [true, false] {
+        let id = Some(RequestId { session: session(&follower).await, seq: 1, ..RequestId::default() });
+        send_small(&leader).await;
+        net.hold_answers(&address(1), true);
+        let first = start(&follower.handle, &TestRoom::with(usize::MAX), lease(id));
+        until("a lease", || leased(&leader) == enqueued(&leader)).await;
+        first.abort();
+        if is_repeated {
+            let repeat = ReceiveCall { repeat: true, ..lease(id) };
+            assert_eq!(counts(start(&leader.handle, &TestRoom::with(usize::MAX), repeat)).await, [(1, 0)]);
+        }
+        net.hold_answers(&address(1), false);
+        pass_async(Duration::from_secs(2)).await;
+        assert_eq!(ready(&leader).await, u64::from(!is_repeated));
     }
     follower.stop().await;
     leader.stop().await;
