@@ -5,9 +5,11 @@
 //! with the body of the answer. They count as sent when the transport asks for the data that follows them. The leases are those of
 //! messages, or that of a singleton.
 
+use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
@@ -22,9 +24,24 @@ use tonic::{Response, Status};
 /// the last one.
 const PIECE: usize = 16 << 10;
 
+/// How long unsent leases wait for a repeat of their request.
+const REPEAT_WITHIN: Duration = Duration::from_secs(2);
+
+/// In the extensions of a request: its answer is sent on in another protocol. [`OnTheWay`] then stays in those of the response.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct Translated;
+
 /// The leases in an answer that is on its way. When the last clone is dropped, the leases that were not sent are released.
 #[derive(Clone)]
-pub(crate) struct OnTheWay(Arc<Leases>);
+#[non_exhaustive]
+pub struct OnTheWay(Arc<Leases>);
+
+impl fmt::Debug for OnTheWay {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("OnTheWay").finish_non_exhaustive()
+    }
+}
 
 struct Leases {
     handle: Handle,
@@ -37,6 +54,8 @@ struct Leases {
 struct Unsent {
     /// Those of messages.
     tokens: Vec<Bytes>,
+    /// Whether a repeat of the request gets the same.
+    is_repeatable: bool,
     singleton: Option<SingletonLease>,
 }
 
@@ -50,6 +69,17 @@ impl OnTheWay {
     pub(crate) fn add(&self, tokens: impl IntoIterator<Item = Bytes>) {
         // A message that was acked as it was received has no lease, and its token is empty.
         self.0.lock().tokens.extend(tokens.into_iter().filter(|token| !token.is_empty()));
+    }
+
+    /// Notes that the request has an id, with which a repeat gets the same leases.
+    pub(crate) fn expect_repeat(&self) {
+        self.0.lock().is_repeatable = true;
+    }
+
+    /// Notes that the client may have all that were added.
+    pub fn mark_sent(&self) {
+        *self.0.lock() = Unsent::default();
+        self.0.sent.notify_waiters();
     }
 
     /// Adds the lease of a singleton.
@@ -83,9 +113,19 @@ impl Leases {
 
 impl Drop for Leases {
     fn drop(&mut self) {
-        let Unsent { tokens, singleton } = std::mem::take(&mut *self.lock());
-        if !tokens.is_empty() {
+        let Unsent { tokens, is_repeatable, singleton } = std::mem::take(&mut *self.lock());
+        if !is_repeatable {
             self.handle.give_back(tokens);
+        } else if !tokens.is_empty()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let handle = self.handle.clone();
+            runtime.spawn(async move {
+                // A task that outlived the node would keep its stores open.
+                if tokio::time::timeout(REPEAT_WITHIN, handle.receives_closed()).await.is_err() {
+                    handle.give_back_unless_repeated(tokens);
+                }
+            });
         }
         if let Some(lease) = singleton {
             self.handle.give_back_singleton(lease);
@@ -118,8 +158,7 @@ impl http_body::Body for Sending {
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         if self.rest.is_empty() {
             if std::mem::take(&mut self.has_left) {
-                *self.leases.0.lock() = Unsent::default();
-                self.leases.0.sent.notify_waiters();
+                self.leases.mark_sent();
             }
             match ready!(Pin::new(&mut self.body).poll_frame(context)) {
                 Some(Ok(frame)) => match frame.into_data() {

@@ -58,6 +58,7 @@ pub use dead_letter::DeadLetterApi;
 pub use dependency::DependencyApi;
 pub use kubemq::KubemqApi;
 pub use leader::{Hint, Leader, NamesLeader, leader_of};
+pub use leases::{OnTheWay, Translated};
 pub use queue::{QueueApi, Streams};
 pub use saga::SagaApi;
 pub use scaler::ScalerApi;

@@ -231,8 +231,6 @@ impl QueueService for QueueApi {
         let share = Share::of(&request);
         let mut wire = request.into_inner();
         let (id, repeat) = field::request_id(wire.request_id.take())?;
-        // A repeat with the same request id gets the messages that are still leased, maybe before the first answer is
-        // known to be lost. So leases of a request with an id are not released.
         let has_id = id.is_some();
         let (receive, wait) = receive::receive(wire)?;
         let wait = deadline.map_or(wait, |deadline| wait.min(call::wait_within(deadline)));
@@ -258,8 +256,9 @@ impl QueueService for QueueApi {
             waited: Some(field::duration(waited)),
         };
         let (held, leases) = (share.hold_anyway(response.encoded_len()), OnTheWay::new(self.handle.clone()));
-        if !has_id {
-            leases.add(response.deliveries.iter().map(|delivery| delivery.lease_token.clone()));
+        leases.add(response.deliveries.iter().map(|delivery| delivery.lease_token.clone()));
+        if has_id {
+            leases.expect_repeat();
         }
         Ok(leases.leave_with(held.with(response)))
     }

@@ -205,6 +205,12 @@ where
             }
             // The service does not start before the first message has arrived.
             let working = if streams { None } else { messages.begun().await };
+            // The size of a compressed request is not known yet.
+            let may_be_large = working.is_some() || (is_compressed && !streams);
+            if may_be_large && let Err(refusal) = share.check_results() {
+                return Ok(Status::from(refusal).into_http());
+            }
+            let is_translated = head.extensions.get::<leases::Translated>().is_some();
             let body = match inflated {
                 Some((size, inflater)) => Body::new(Inflated::new(messages, size, inflater, share.clone())),
                 None => Body::new(messages),
@@ -221,13 +227,14 @@ where
                 // Other headers of the response stay. This cannot fail: all values come from a valid status.
                 let _ = refused.add_header(response.headers_mut());
             }
-            // The body is cut into pieces after its bytes are counted, so that it counts until the last piece is sent.
-            Ok(leases::keep(match response.extensions_mut().remove::<Outbox>() {
+            let response = match response.extensions_mut().remove::<Outbox>() {
                 Some(outbox) => counted::by_service(response, outbox),
                 None if reads && !watches => counted::by_size(response, &share).await,
-                None if working.is_some() && !watches => counted::as_results(response, &share).await,
+                None if may_be_large && !watches => counted::as_results(response, &share).await,
                 None => response,
-            }))
+            };
+            // The body is cut into pieces after its bytes are counted, so that it counts until the last piece is sent.
+            Ok(if is_translated { response } else { leases::keep(response) })
         };
         Box::pin(async move {
             let Some(most) = most else { return answer.await };

@@ -228,7 +228,7 @@ impl Command {
         // The first arm that matches counts, so among the arms for one command the newer features come first.
         let feature = match self {
             Command::Receive(receive) if receive.max_first_bytes != 0 => Feature::SmallReceives,
-            Command::Commit(commit) if commit.spares_repeated() => Feature::RepeatedLeases,
+            Command::Commit(commit) if commit.has_node_release() => Feature::NodeReleases,
             Command::Receive(receive) if receive.answers_checks => Feature::StepChecks,
             Command::Receive(receive) if receive.later_steps_first => Feature::LaterStepsFirst,
             Command::Commit(commit) if commit.says_overdue() => Feature::OverdueWork,

@@ -1,11 +1,14 @@
 //! What a node needs for a client that cannot take its reply.
 
-use ticketrail_core::command::{Command, Content, Enqueue, QueueSettings, Receive, Release, UseFormat, Verdict};
-use ticketrail_core::query::Delivery;
+use ticketrail_core::command::{
+    Command, Commit, Content, Enqueue, Failure, QueueSettings, Receive, Release, SagaChange, SagaDefinition, SagaStep,
+    SagaVerb, StartSaga, UseFormat, Verdict,
+};
+use ticketrail_core::query::{Delivery, SagaPhase};
 use ticketrail_core::reply::{Answered, SettleOutcome};
 use ticketrail_core::{Answer, Query, Request, RequestId, next_message_bytes};
 
-use crate::saga_events::shop::{Shop, queue};
+use crate::saga_events::shop::{Shop, key, queue, step};
 
 fn send(shop: &mut Shop, name: &str, sizes: &[usize]) {
     let content = |bytes: &usize| Content { body: vec![0; *bytes].into(), ..Content::default() };
@@ -24,7 +27,10 @@ fn receive_with_id(shop: &mut Shop, token_low: u64) -> Option<Delivery> {
 }
 
 fn releases(shop: &mut Shop, delivery: &Delivery, unless_repeated: bool) -> bool {
-    matches!(shop.settles(delivery, Verdict::Release(Release { unless_repeated })), SettleOutcome::Readied(_))
+    matches!(
+        shop.settles(delivery, Verdict::Release(Release { unless_repeated, unseen: false })),
+        SettleOutcome::Readied(_)
+    )
 }
 
 #[test]
@@ -38,6 +44,32 @@ fn of_a_repeat_and_the_release_by_a_node_the_first_one_wins() {
     let second = receive_with_id(shop, 2).expect("a lease");
     assert!(releases(shop, &second, true));
     assert_eq!(receive_with_id(shop, 2), None);
+}
+
+#[test]
+fn a_rejected_pivot_is_in_doubt_only_if_a_worker_may_have_seen_an_earlier_lease() {
+    let compensates = |unseen: [bool; 2], is_repeated: bool| {
+        let shop = &mut Shop::empty();
+        let steps = vec![SagaStep { queue: "orders".into(), pivot: true, ..step("pay") }];
+        shop.puts(SagaDefinition { name: "order".into(), deadline_ms: 60_000, steps, ..SagaDefinition::default() })
+            .expect("a definition");
+        let saga = vec![SagaChange { saga: Some(key("o-1")), verb: Some(SagaVerb::Start(StartSaga::default())) }];
+        shop.does(Command::Commit(Commit { saga, atomic: true, ..Commit::default() }));
+        for (id, unseen) in (1..).zip(unseen) {
+            let lease = receive_with_id(shop, id).expect("a lease");
+            if is_repeated {
+                receive_with_id(shop, id);
+            }
+            shop.settles(&lease, Verdict::Release(Release { unless_repeated: false, unseen }));
+        }
+        let last = receive_with_id(shop, 3).expect("a lease");
+        shop.settles(&last, Verdict::Reject(Failure::default()));
+        shop.phase("o-1") == Some(SagaPhase::Compensated)
+    };
+    assert!(compensates([true, true], false));
+    for (unseen, is_repeated) in [([true, false], false), ([false, true], false), ([true, true], true)] {
+        assert!(!compensates(unseen, is_repeated));
+    }
 }
 
 #[test]

@@ -248,9 +248,23 @@ impl Handle {
 
     /// Releases deliveries that did not reach their receiver, by their tokens. No failure is counted.
     pub fn give_back(&self, tokens: impl IntoIterator<Item = Bytes>) {
+        self.release(tokens, Repeats::Over);
+    }
+
+    /// The same for a receive with a request id. The leases that a repeat has got stay, and before entry format 12 all do.
+    pub fn give_back_unless_repeated(&self, tokens: impl IntoIterator<Item = Bytes>) {
+        self.release(tokens, Repeats::Possible);
+    }
+
+    /// Ends when this node closes its receives, because it shuts down.
+    pub async fn receives_closed(&self) {
+        self.first().forwarding.drained().await;
+    }
+
+    fn release(&self, tokens: impl IntoIterator<Item = Bytes>, repeats: Repeats) {
         for token in tokens {
             if let Some(shared) = LeaseToken::from_bytes(&token).ok().and_then(|token| self.groups.get(token.group)) {
-                shared.releases.give_back([token], Repeats::Over);
+                shared.releases.give_back([token], repeats);
             }
         }
     }

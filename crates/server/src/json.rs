@@ -30,7 +30,7 @@ use http_body::Body as _;
 use parking_lot::Mutex;
 use prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor, SerializeOptions};
-use ticketrail_api::{Access, Partial, Share};
+use ticketrail_api::{Access, OnTheWay, Partial, Share, Translated};
 use ticketrail_node::Clock;
 use ticketrail_proto::{FILE_DESCRIPTOR_SET, metadata};
 use tonic::body::Body;
@@ -185,7 +185,9 @@ impl Call {
         let mut call = call.body(body).map_err(|error| Failure::new(Code::InvalidArgument, error.to_string()))?;
         // The client's address and its share of the memory.
         *call.extensions_mut() = head.extensions;
-        let Ok(answer) = grpc.call(call).await;
+        call.extensions_mut().insert(Translated::default());
+        let Ok(mut answer) = grpc.call(call).await;
+        let leases = answer.extensions_mut().remove::<OnTheWay>();
         let answer = unframed(answer).await?;
         let protobuf_bytes = answer.len();
         let mut answer = if form.kind == PROTO { answer } else { to_json(method, &answer, form.is_text)?.into() };
@@ -195,7 +197,7 @@ impl Call {
             answer = packed.into();
         }
         headers.insert(header::CONTENT_LENGTH, answer.len().into());
-        Ok((headers, unsent::body(share, answer, protobuf_bytes)).into_response())
+        Ok((headers, unsent::body(share, answer, protobuf_bytes, leases)).into_response())
     }
 }
 

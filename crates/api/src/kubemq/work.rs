@@ -240,6 +240,8 @@ impl Work {
         loop {
             let spent = self.queue.handle.now().duration_since(begun);
             let (left, deadline) = (wait.saturating_sub(spent), deadline.map(|all| all.saturating_sub(spent)));
+            // Before entry format 12, an ack at once needs room for the largest answer. A lease needs it only for its own.
+            receive.auto_ack &= share.fits(usize::MAX);
             match self.receive(&share, receive.clone(), left.min(WAIT), deadline).await {
                 // These were leased in place of an ack at once.
                 Ok(Some(taken)) if auto_ack && !receive.auto_ack && !taken.is_empty() => {

@@ -37,6 +37,8 @@ struct ServerCounters {
     /// The node's memory limit, and how much it uses, in bytes.
     limit: AtomicUsize,
     used: AtomicUsize,
+    /// Bytes of unsent answers that cost no other client its room: results, and what a client holds far beyond its limit.
+    unsent_apart: AtomicUsize,
     /// Bytes of unsent answers.
     unsent: AtomicUsize,
     /// Bytes of unfinished requests.
@@ -109,6 +111,7 @@ impl Memory {
         Self(Arc::new(ServerCounters {
             limit: AtomicUsize::new(usize::MAX),
             used: AtomicUsize::new(0),
+            unsent_apart: AtomicUsize::new(0),
             unsent: AtomicUsize::new(0),
             partial: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
@@ -160,6 +163,11 @@ impl Memory {
 
     /// Bytes of unsent answers.
     pub fn unsent_bytes(&self) -> usize {
+        self.shared_unsent() + self.0.unsent_apart.load(Ordering::Relaxed)
+    }
+
+    /// Those among them that count against the node's limit.
+    fn shared_unsent(&self) -> usize {
         self.0.unsent.load(Ordering::Relaxed)
     }
 
@@ -296,15 +304,14 @@ impl Share {
         }
         let permits = (bytes + memory).min(limits::CONNECTION_LARGE_BYTES) as u32;
         if let Ok(permit) = self.0.large.clone().try_acquire_many_owned(permits) {
-            return self.check_results().map(|()| Some(permit));
+            return Ok(Some(permit));
         }
         let mut waiting = self.wait().ok_or_else(Refusal::too_many_requests)?;
         if !waiting.grow(bytes) {
             return Err(Refusal::too_many_requests());
         }
         // The semaphore is never closed.
-        let permit = self.0.large.clone().acquire_many_owned(permits).await.ok();
-        self.check_results().map(|()| permit)
+        Ok(self.0.large.clone().acquire_many_owned(permits).await.ok())
     }
 
     /// Lets a call that may have a large answer wait a little while the client has too many unread answers, and then refuses it.
@@ -347,7 +354,7 @@ impl Share {
         let (Connection { all, own, .. }, requester) = (&*self.0, &*self.1);
         let [own, requester] = [&own.unsent, &requester.unsent].map(|unsent| unsent.load(Ordering::Relaxed));
         let most = all.buffers().unsent();
-        let has_place = requester < most.of_requester && all.unsent_bytes() < most.of_all;
+        let has_place = requester < most.of_requester && all.shared_unsent() < most.of_all;
         own <= limits::SMALL_ANSWER_BYTES || (own < limits::UNSENT_BYTES && has_place)
     }
 
@@ -359,7 +366,7 @@ impl Share {
     /// Whether the next answer may be large. Connections are cheap, so one large answer for each would have no bound. A client that has
     /// read everything gets one even if a few others have used up the node's limit.
     fn allows_large_answer(&self) -> bool {
-        let (all, most) = (self.0.all.unsent_bytes(), self.0.all.buffers().unsent());
+        let (all, most) = (self.0.all.shared_unsent(), self.0.all.buffers().unsent());
         match self.1.unsent.load(Ordering::Relaxed) {
             0..=limits::SMALL_ANSWER_BYTES => all < most.of_all * 3,
             own => own < most.of_requester / 2 * 3 && all < most.of_all / 2 * 3,
@@ -391,11 +398,12 @@ impl Share {
 
     /// The same for an answer that cannot be undone, so it ignores the limit.
     pub(crate) fn hold_anyway(&self, bytes: usize) -> Held {
-        let (Connection { all, own, .. }, requester) = (&*self.0, &*self.1);
-        for unsent in [&own.unsent, &requester.unsent, &all.0.unsent] {
+        let is_apart = self.1.unsent.load(Ordering::Relaxed) >= self.0.all.buffers().unsent().of_requester / 2 * 3;
+        let held = Held { share: self.clone(), bytes, is_apart };
+        for unsent in held.counters() {
             unsent.fetch_add(bytes, Ordering::Relaxed);
         }
-        Held { share: self.clone(), bytes }
+        held
     }
 
     /// Counts an unfinished request. `None`: there are too many.
@@ -537,9 +545,15 @@ const AGAIN: Duration = Duration::from_millis(100);
 pub(crate) struct Held {
     share: Share,
     bytes: usize,
+    is_apart: bool,
 }
 
 impl Held {
+    fn counters(&self) -> [&AtomicUsize; 3] {
+        let Connection { all, own, .. } = &*self.share.0;
+        [&own.unsent, &self.share.1.unsent, if self.is_apart { &all.0.unsent_apart } else { &all.0.unsent }]
+    }
+
     /// Attaches this to its answer.
     pub(crate) fn with<T>(self, answer: T) -> Response<T> {
         let (mut response, outbox) = (Response::new(answer), Outbox::default());
@@ -551,11 +565,10 @@ impl Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
-        let (Connection { all, own, room, .. }, requester) = (&*self.share.0, &*self.share.1);
-        for unsent in [&own.unsent, &requester.unsent, &all.0.unsent] {
+        for unsent in self.counters() {
             unsent.fetch_sub(self.bytes, Ordering::Relaxed);
         }
-        room.notify_waiters();
+        self.share.0.room.notify_waiters();
     }
 }
 

@@ -90,11 +90,11 @@ impl Commit {
         }
     }
 
-    /// Whether a release spares a lease that a repeat has got.
-    pub(crate) fn spares_repeated(&self) -> bool {
-        self.settle
-            .iter()
-            .any(|part| matches!(part.verdict, Some(Verdict::Release(release)) if release.unless_repeated))
+    /// Whether a release says what only a node can.
+    pub(crate) fn has_node_release(&self) -> bool {
+        self.settle.iter().any(
+            |part| matches!(part.verdict, Some(Verdict::Release(release)) if release.unless_repeated || release.unseen),
+        )
     }
 
     /// Whether a settlement says that a dependency is unavailable.

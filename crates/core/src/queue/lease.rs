@@ -89,6 +89,9 @@ pub(crate) struct LeaseRecord {
     /// Whether a repeat of its receive has got it too.
     #[prost(bool, tag = "23")]
     pub repeated: bool,
+    /// As in the message's state.
+    #[prost(uint32, tag = "24")]
+    pub unseen: u32,
 }
 
 pub(crate) fn lease_key(queue: QueueId, sequence: u64) -> Key {
@@ -154,7 +157,7 @@ pub(crate) fn live(txn: &mut Txn<'_>, handle: &Handle) -> Result<Option<LeaseRec
 
 /// Notes that a repeated receive has got this lease.
 pub(crate) fn note_repeat(txn: &mut Txn<'_>, handle: &Handle, lease: LeaseRecord) {
-    if !lease.repeated && txn.header.has(Feature::RepeatedLeases) {
+    if !lease.repeated && txn.header.has(Feature::NodeReleases) {
         txn.put(
             keys::lease(QueueId(handle.place.queue), handle.place.sequence),
             &LeaseRecord { repeated: true, ..lease },

@@ -216,6 +216,9 @@ pub(crate) struct StateRecord {
     /// In the returned lane: whether it ranked above its queue when it joined.
     #[prost(bool, tag = "20")]
     pub is_later_step: bool,
+    /// How many of its leases no worker has seen.
+    #[prost(uint32, tag = "21")]
+    pub unseen: u32,
 }
 
 /// The key of the message at a place.

@@ -529,6 +529,7 @@ fn grant(
         grace_ms: 0,
         abandoned: false,
         repeated: false,
+        unseen: state.map_or(0, |state| state.unseen),
         key,
         enqueued_at_ms: if txn.header.has(Feature::EnqueueTimeInLeases) { message.enqueued_at_ms } else { 0 },
     };

@@ -103,6 +103,9 @@ pub struct Release {
     /// have asked another node, and be working on the message.
     #[prost(bool, tag = "1")]
     pub unless_repeated: bool,
+    /// Whether the reply with the lease never left the leader. Then it was no attempt of a saga's step.
+    #[prost(bool, tag = "2")]
+    pub unseen: bool,
 }
 
 /// The lease is extended.
@@ -188,7 +191,7 @@ pub struct Extended {
 pub(crate) fn run(txn: &mut Txn<'_>, part: &Settle) -> Result<SettleOutcome, Error> {
     let verdict = check(part)?;
     let mut leased = lease::prove(txn, &part.token, matches!(verdict, Verdict::Ack(_)))?;
-    if leased.lease.repeated && matches!(verdict, Verdict::Release(Release { unless_repeated: true })) {
+    if leased.lease.repeated && matches!(verdict, Verdict::Release(Release { unless_repeated: true, .. })) {
         return Err(Rejection::LeaseLost(LeaseLost { receive_count: Some(leased.lease.receive_count) }).into());
     }
     if let Some(report) = &part.report {
@@ -221,7 +224,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Settle) -> Result<SettleOutcome, Err
         Verdict::Unavailable(Unavailable { dependency: _, failure, delay_ms }) => {
             hold::run(txn, &leased, failure, *delay_ms, breakers)?
         }
-        Verdict::Release(_) => release(txn, &leased)?,
+        Verdict::Release(Release { unseen, .. }) => release(txn, &leased, *unseen)?,
         Verdict::Retry(retry) => {
             let failed = FailedAttempt::reported(FailureClass::Transient, retry.failure.as_ref());
             retry::back_off(txn, &leased, failed, retry.delay_ms)?
@@ -282,7 +285,7 @@ pub(crate) fn check_failure(failure: Option<&Failure>) -> Result<(), Rejection> 
 /// Ends a leased message whose work is done.
 pub(crate) fn ack(txn: &mut Txn<'_>, leased: &LeasedMessage, ack: &Ack) -> Result<SettleOutcome, Fault> {
     if is_planted(Bug::AckUndone) && leased.lease.receive_count > 1 {
-        release(txn, leased)?;
+        release(txn, leased, false)?;
         return Ok(SettleOutcome::Acked(Empty {}));
     }
     retained_outcomes::keep(txn, leased, ack)?;
@@ -403,12 +406,13 @@ pub(crate) fn make_ready(
     Ok(SettleOutcome::Readied(Empty {}))
 }
 
-fn release(txn: &mut Txn<'_>, leased: &LeasedMessage) -> Result<SettleOutcome, Fault> {
+fn release(txn: &mut Txn<'_>, leased: &LeasedMessage, is_unseen: bool) -> Result<SettleOutcome, Fault> {
     if is_planted(Bug::ReleaseCounts) {
         let state = retry::count(txn, leased, &FailedAttempt::reported(FailureClass::Transient, None))?;
         return make_ready(txn, leased, state);
     }
-    let state = StateRecord { expiries: 0, ..state(txn, leased)? };
+    let unseen = leased.lease.unseen.saturating_add(u32::from(is_unseen && !leased.lease.repeated));
+    let state = StateRecord { expiries: 0, unseen, ..state(txn, leased)? };
     let message = if leased.lease.needs_record { Some(message(txn, leased)?) } else { None };
     match end_if_expired(txn, leased, message, state)? {
         Some(outcome) => Ok(outcome),

@@ -80,7 +80,7 @@ pub(crate) fn failed(
     let effect = if failed.no_effect {
         Effect::NoneAtAll
     } else if is_rejected {
-        Effect::Rejected { was_attempted: leased.lease.receive_count > 1 }
+        Effect::Rejected { was_attempted: leased.lease.receive_count.saturating_sub(leased.lease.unseen) > 1 }
     } else {
         Effect::Unknown
     };

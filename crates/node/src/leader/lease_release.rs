@@ -45,7 +45,7 @@ pub(crate) struct LeaseReleases {
     /// The requests whose leases only their first attempt has, which has not handed them out yet.
     claims: Mutex<BTreeSet<RequestKey>>,
     /// Tokens of leases that another node granted. They are released through the leader.
-    tokens: Mutex<Vec<(Bytes, Repeats)>>,
+    tokens: Mutex<Vec<(Bytes, Release)>>,
     singletons: Mutex<Vec<ReleaseSingleton>>,
     given: Notify,
     /// Whether the command that [`next`](Self::next) returned last is still in progress.
@@ -81,8 +81,9 @@ impl LeaseReleases {
             return None;
         }
         tracing::debug!(count = tokens.len(), "releases the leases of a receiver that has gone");
-        let (pending, waiting) =
-            PendingRequest::own(self.commit(tokens.into_iter().map(|token| (token, Repeats::of(id)))));
+        let unseen = self.has_node_releases();
+        let release = Release { unless_repeated: unseen && id.is_some(), unseen };
+        let (pending, waiting) = PendingRequest::own(commit(tokens.into_iter().map(|token| (token, release))));
         self.queue.push_own(vec![pending]);
         Some(waiting)
     }
@@ -110,9 +111,14 @@ impl LeaseReleases {
 
     /// Queues leases of another node to be released soon.
     pub(crate) fn give_back(&self, tokens: impl IntoIterator<Item = Bytes>, repeats: Repeats) {
+        let release = Release { unless_repeated: repeats == Repeats::Possible, unseen: false };
+        if release.unless_repeated && !self.has_node_releases() {
+            // In an older format, nothing could tell whether a repeat has them.
+            return;
+        }
         let mut waiting = self.tokens.lock();
         let room = WAITING.saturating_sub(waiting.len());
-        waiting.extend(tokens.into_iter().take(room).map(|token| (token, repeats)));
+        waiting.extend(tokens.into_iter().take(room).map(|token| (token, release)));
         let any = !waiting.is_empty();
         drop(waiting);
         if any {
@@ -151,19 +157,19 @@ impl LeaseReleases {
             };
             if !tokens.is_empty() {
                 tracing::debug!(count = tokens.len(), "has the leases of a receiver that has gone released");
-                return self.commit(tokens);
+                return commit(tokens);
             }
             self.is_returning.store(false, Ordering::SeqCst);
             self.given.notified().await;
         }
     }
 
-    fn commit(&self, tokens: impl IntoIterator<Item = (Bytes, Repeats)>) -> Command {
-        let knows_repeats = self.state.clock().is_ok_and(|clock| Feature::RepeatedLeases.is_in(clock.entry_format));
-        let release = |(token, repeats)| {
-            let unless_repeated = knows_repeats && repeats == Repeats::Possible;
-            Settle { token, verdict: Some(Verdict::Release(Release { unless_repeated })), report: None }
-        };
-        Command::Commit(Commit { settle: tokens.into_iter().map(release).collect(), ..Commit::default() })
+    fn has_node_releases(&self) -> bool {
+        self.state.clock().is_ok_and(|clock| Feature::NodeReleases.is_in(clock.entry_format))
     }
+}
+
+fn commit(releases: impl IntoIterator<Item = (Bytes, Release)>) -> Command {
+    let settle = |(token, release)| Settle { token, verdict: Some(Verdict::Release(release)), report: None };
+    Command::Commit(Commit { settle: releases.into_iter().map(settle).collect(), ..Commit::default() })
 }

@@ -201,7 +201,7 @@ impl Shared {
         receiving: &mut LongPoll,
         deadline: Instant,
     ) -> Polled {
-        if let Some(ended) = self.until_room_to_forward(receiving).await {
+        if let Some(ended) = self.until_room_to_forward(receiving, deadline).await {
             return ended;
         }
         let now = self.config.clock.now();
@@ -273,7 +273,7 @@ impl Shared {
             asked.tries_small = receiving.tries_small;
             asked.body_bytes = self.config.max_body_bytes.max(limits::BODY_BYTES);
             let mut receive = receiving.call.receive.clone();
-            receive.max_first_bytes = self.max_first_bytes(receiving);
+            self.keep_small(receiving, &mut receive);
             if self.disk.is_very_low() {
                 strip_name(&mut receive.worker);
             }

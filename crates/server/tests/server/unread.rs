@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ticketrail_proto::v1;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::transport::Channel;
 use v1::queue_service_client::QueueServiceClient;
 
@@ -175,6 +176,33 @@ async fn a_client_that_reads_nothing_takes_little_for_good() {
         assert_eq!(taken.len(), 1, "expected 30 of 200 messages to be left, but there were {left}");
     }
     drop(streams);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reply_over_http_that_is_cut_off_costs_no_attempt_with_or_without_an_id() {
+    let server = Server::start().await;
+    let mut client = server.queues().await;
+    for id in ["", r#","requestId":{"token":"AQEBAQEBAQEBAQEBAQEBAQ=="}"#] {
+        // In JSON, that is more than the kernel's buffers hold.
+        send(&mut client, "orders", &["\u{1}".repeat(1 << 20).as_str(); 3]).await;
+        let body = format!(r#"{{"queue":"orders","maxMessages":3,"lease":"600s"{id}}}"#);
+        let head = "POST /ticketrail.v1.QueueService/Receive?text HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json";
+        let mut socket = tokio::net::TcpStream::connect(server.http()).await.expect("a connection");
+        socket
+            .write_all(format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len()).as_bytes())
+            .await
+            .expect("sent");
+        let mut status = [0; 12];
+        socket.read_exact(&mut status).await.expect("a reply");
+        assert_eq!(&status, b"HTTP/1.1 200");
+        drop(socket);
+        for _ in 0..3 {
+            let request = v1::ReceiveRequest { auto_ack: true, ..receive("orders", 1, Duration::from_secs(15)) };
+            let again = client.receive(request).await.expect("a receive").into_inner().deliveries;
+            assert_eq!(again.iter().map(|one| one.receive_count).collect::<Vec<_>>(), [2]);
+        }
+    }
     server.stop().await;
 }
 

@@ -11,7 +11,7 @@ use prost::Message as _;
 use ticketrail_core::command::Receive;
 use ticketrail_core::limits;
 use ticketrail_core::query::Delivery;
-use ticketrail_node::call::ReceiveCall;
+use ticketrail_node::call::{ROOM_GRACE, ReceiveCall};
 use ticketrail_proto::kubemq::subscribe::{EventsStoreType as Start, SubscribeType};
 use ticketrail_proto::kubemq::{EventReceive, QueueMessage, QueueMessageAttributes, Subscribe};
 use ticketrail_proto::reason;
@@ -36,6 +36,8 @@ use crate::transport::{Held, Outbox, Receiving, Share};
 const EVENTS: u32 = 100;
 /// The same for a member of a group: the other members want some, too.
 const EVENTS_OF_MEMBER: u32 = 10;
+/// A stream ends after so many receives in a row without room, which take up to 20 s.
+const REFUSALS: usize = 4;
 /// Under this tag SDKs look for the client that has published an event.
 const PUBLISHER: &str = "x-kubemq-client-id";
 
@@ -53,6 +55,8 @@ struct Listening {
     share: Share,
     outbox: Outbox,
     ended: bool,
+    /// Receives in a row that found no room.
+    refusals: usize,
     _receiving: Receiving,
     _presence: Option<Presence>,
 }
@@ -111,6 +115,7 @@ pub(in crate::kubemq) async fn serve(
         share,
         outbox: outbox.clone(),
         ended: false,
+        refusals: 0,
         _receiving: receiving,
         _presence: presence,
     };
@@ -172,17 +177,29 @@ impl Listening {
         self.share.room().await;
         // If the queue of a subscriber that listens is gone, its presence makes another one.
         let auto_create = !self.channel.is_stored;
-        let call = ReceiveCall { receive: self.receive.clone(), id: None, repeat: false, wait: WAIT, auto_create };
-        let handle = &self.work.queue.handle;
-        match receiving::with_patience(handle, &self.share, call, WAIT).await {
+        // Before entry format 12, an ack at once needs room for the largest answer. A lease needs it only for its own.
+        let receive =
+            Receive { auto_ack: self.receive.auto_ack && self.share.fits(usize::MAX), ..self.receive.clone() };
+        let call = ReceiveCall { receive, id: None, repeat: false, wait: WAIT, auto_create };
+        // If the client runs out of room meanwhile, the receive starts again with leases, before the events expire.
+        let (handle, patience) = (&self.work.queue.handle, if call.receive.auto_ack { AGAIN } else { ROOM_GRACE });
+        match receiving::with_patience(handle, &self.share, call, patience).await {
             Ok(received) => {
+                self.refusals = 0;
                 for event in received.deliveries {
                     let taken = self.taken(event);
                     let held = self.share.hold_anyway(taken.message.encoded_len());
                     self.ready.push_back((taken, held));
                 }
             }
-            Err(failed) if failed.lacks_room => sleep(AGAIN).await,
+            Err(failed) if failed.lacks_room => {
+                // This subscriber reads, but its client has no room for the next event. It must learn that before events expire.
+                self.refusals += usize::from(!self.channel.is_stored && self.share.has_room());
+                if self.refusals >= REFUSALS {
+                    return Err(Refusal::unread_answers());
+                }
+                sleep(AGAIN).await;
+            }
             Err(failed) => match refused::counted(handle, failed.error) {
                 refusal if passes(&refusal) => sleep(AGAIN).await,
                 refusal => return Err(refusal),

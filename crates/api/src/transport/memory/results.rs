@@ -20,14 +20,14 @@ impl Share {
     }
 
     /// Fails if the client has too many unread results, unless few of them are on this connection.
-    pub(super) fn check_results(&self) -> Result<(), Refusal> {
-        let [own, requester] = self.results().map(|count| count.load(Ordering::Relaxed));
+    pub(in crate::transport) fn check_results(&self) -> Result<(), Refusal> {
+        let [own, requester, _] = self.results().map(|count| count.load(Ordering::Relaxed));
         let has_room = own <= limits::CONNECTION_LARGE_BYTES || requester < self.0.all.buffers().partial().of_requester;
         if has_room { Ok(()) } else { Err(Refusal::unread_answers()) }
     }
 
-    fn results(&self) -> [&AtomicUsize; 2] {
-        [&self.0.own.results, &self.1.results]
+    fn results(&self) -> [&AtomicUsize; 3] {
+        [&self.0.own.results, &self.1.results, &self.0.all.0.unsent_apart]
     }
 }
 
@@ -52,22 +52,42 @@ impl Drop for Results {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Memory;
+    use std::convert::Infallible;
+
+    use tonic::Status;
+    use tonic::body::Body;
+    use tonic::codegen::{Service as _, http};
+    use tower::{Layer as _, service_fn};
+
     use super::*;
+    use crate::transport::incoming::tests::Pieces;
+    use crate::transport::{Memory, TransportLayer};
 
     #[tokio::test]
     async fn unread_results_stop_only_the_large_requests_of_their_connection() {
         let memory = Memory::default();
         memory.observe(512 << 20, 0);
+        let layer = TransportLayer::new(memory.clone(), &[ticketrail_proto::FILE_DESCRIPTOR_SET]).expect("services");
         let [greedy, neighbour] = [(); 2].map(|()| memory.share(Some([10, 0, 0, 1].into())));
-        let admits = async |share: &Share, bytes| share.permit_to_work(bytes, 0).await.is_ok();
-        let (mut unread, large) = (Vec::new(), limits::LARGE_REQUEST_BYTES);
-        while unread.len() < 99 && admits(&greedy, large).await {
-            unread.push(greedy.unsent_results(vec![0; 1 << 20].into()));
+        let call = async |share: &Share, bytes: usize, coding: &str| {
+            let service =
+                service_fn(|_| async { Ok::<_, Infallible>(http::Response::new(Body::new("x".repeat(1 << 20)))) });
+            let message = ticketrail_proto::v1::EnqueueRequest { queue: "x".repeat(bytes), ..Default::default() };
+            let message = prost::Message::encode_to_vec(&message);
+            let frame = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
+            let request = http::Request::post("/ticketrail.v1.QueueService/Enqueue").header("grpc-encoding", coding);
+            let request = request.extension(share.clone()).body(Body::new(Pieces([frame.into()].into(), false)));
+            let Ok(answer) = layer.layer(service).call(request.expect("a request")).await;
+            Status::from_header_map(answer.headers()).is_none().then_some(answer)
+        };
+        for (bytes, coding) in [(limits::LARGE_REQUEST_BYTES, "identity"), (1, "gzip")] {
+            let mut unread = Vec::new();
+            for _ in 0..40 {
+                unread.extend(call(&greedy, bytes, coding).await);
+            }
+            assert_eq!((unread.len(), greedy.bytes(), memory.unsent_bytes()), (32, 32 << 20, 32 << 20));
+            assert!(call(&greedy, 1, "identity").await.is_some());
+            assert!(call(&neighbour, bytes, coding).await.is_some() && neighbour.fits(usize::MAX));
         }
-        assert_eq!((unread.len(), greedy.bytes()), (32, 32 << 20));
-        assert!(admits(&greedy, large - 1).await && admits(&neighbour, large).await && neighbour.fits(usize::MAX));
-        unread.pop();
-        assert!(admits(&greedy, large).await);
     }
 }

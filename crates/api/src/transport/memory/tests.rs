@@ -172,3 +172,15 @@ fn many_clients_together_add_few_calls_to_a_node_that_is_nearly_full() {
     let polls: Vec<_> = shares.iter().flat_map(|share| (0..1_000).map_while(|_| share.receive())).collect();
     assert_eq!(polls.len(), FEW_CALLS);
 }
+
+#[test]
+fn small_answers_on_many_connections_cost_no_other_client_its_room() {
+    let memory = Memory::default();
+    memory.observe(512 << 20, 0);
+    let connect = |host| memory.share(Some([10, 0, 0, host].into()));
+    let unread: Vec<_> = (0..3_200).map(|_| connect(1).hold(limits::SMALL_ANSWER_BYTES)).collect();
+    assert_eq!(memory.unsent_bytes(), 200 << 20);
+    assert_eq!([1, 2].map(|host| connect(host).fits(usize::MAX)), [false, true]);
+    drop(unread);
+    assert_eq!(memory.unsent_bytes(), 0);
+}

@@ -330,7 +330,7 @@ async fn poll_for(shared: Arc<Shared>, poll: pb::Poll, room: Room) -> Outcome {
     let outcome = wire::of_deliveries(receive_for(&shared, poll, room).await);
     let size = outcome.encoded_len();
     if size + ENVELOPE > MESSAGE_BYTES {
-        shared.releases.give_back(wire::tokens(outcome), Repeats::Possible);
+        shared.releases.give_back(wire::tokens(outcome), Repeats::Over);
         let reason = format!("expected messages of at most {MESSAGE_BYTES} bytes together, but got {size}");
         return wire::of_deliveries(Attempt::Rejected(invalid("max_bytes", reason)));
     }

@@ -1,18 +1,18 @@
 //! What a receive does while its caller has no room for the reply.
 //!
-//! A release has a price: it counts as a receive, uses up a delivery of a rate limit, and puts a saga's step in doubt. So a receive is
-//! proposed only if its reply fits at that time.
+//! A release has a price: it counts as a receive, and uses up a delivery of a rate limit. So a receive is proposed only if its reply
+//! fits at that time.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use ticketrail_core::command::QueueRef;
+use ticketrail_core::command::{QueueRef, Receive};
 use ticketrail_core::limits::SMALL_ANSWER_BYTES;
 use ticketrail_core::{Fault, Feature};
 use tokio::time::{sleep, timeout};
 
 use super::LongPoll;
-use crate::call::room::{ROOM_EVERY, Room};
+use crate::call::room::{ROOM_EVERY, Room, shrink};
 use crate::call::{CallError, Deliveries, ReceiveError, Unavailable};
 use crate::leader::lease_release::Repeats;
 use crate::raft::consensus::AppliedState;
@@ -53,9 +53,26 @@ impl LongPoll {
 
 impl Shared {
     /// Waits until the leader may be able to serve the receive. Otherwise returns the end of the attempt.
-    pub(super) async fn until_room_to_forward(&self, receiving: &LongPoll) -> Option<Polled> {
-        let room = receiving.room_to_propose()?;
-        ended(self.look_until(receiving.room_by(), || room.fits(1)).await)
+    pub(super) async fn until_room_to_forward(&self, receiving: &LongPoll, deadline: Instant) -> Option<Polled> {
+        let (room, by) = (receiving.room_to_propose()?, receiving.room_by());
+        loop {
+            let fits = self.look_until(by, || room.fits(usize::MAX) || self.fits_small(receiving, room)).await;
+            if fits != Ok(true) || room.fits(usize::MAX) || self.has_small_receives() {
+                return ended(fits);
+            }
+            // The leader may run 0.3.0, and lease a message of any size. So the receive waits here for a small one.
+            let now = self.config.clock.now();
+            let until = match self.smallest_next(receiving).await {
+                Ok(Some(bytes)) if bytes > SMALL_ANSWER_BYTES as u64 && now >= by => return ended(Ok(false)),
+                Ok(Some(bytes)) if bytes > SMALL_ANSWER_BYTES as u64 => by.min(now + LONGEST_RETRY),
+                Ok(None) if now < deadline => deadline.min(now + SHORTEST_RETRY),
+                Ok(_) => return None,
+                Err(error) => return Some(Attempt::Failed(error)),
+            };
+            if let Err(error) = self.look_until(until, || room.fits(usize::MAX)).await {
+                return Some(Attempt::Failed(error));
+            }
+        }
     }
 
     /// Waits until a receive that was withdrawn should try again. Otherwise returns the end of the attempt.
@@ -68,15 +85,14 @@ impl Shared {
             if fits != Ok(false) || self.config.clock.now() >= by {
                 return ended(fits);
             }
-            wait = if room.fits(1) {
-                let (state, queues) = (self.state.clone(), receiving.call.receive.queues.clone());
-                match self.config.work.run(move || smallest_next(&*state, &queues)).await {
+            wait = if self.fits_small(receiving, &room) {
+                match self.smallest_next(receiving).await {
                     Ok(Some(bytes)) if bytes > SMALL_ANSWER_BYTES as u64 => LONGEST_RETRY,
                     Ok(bytes) => {
                         receiving.tries_small = bytes.is_some() || receiving.repeat;
                         return None;
                     }
-                    Err(fault) => return Some(Attempt::Failed(self.fault(&fault))),
+                    Err(error) => return Some(Attempt::Failed(error)),
                 }
             } else {
                 SHORTEST_RETRY
@@ -84,10 +100,30 @@ impl Shared {
         }
     }
 
-    /// The limit for the first message of the next attempt. Another receive may get the small message that this one has seen.
-    pub(super) fn max_first_bytes(&self, receiving: &LongPoll) -> u64 {
-        let is_known = || self.entry_format().is_ok_and(|format| Feature::SmallReceives.is_in(format));
-        if receiving.tries_small && is_known() { SMALL_ANSWER_BYTES as u64 } else { 0 }
+    /// Limits the next attempt to small messages, if it is proposed without room for large ones. Another receive may get the small
+    /// message that this one has seen. The limit does not keep a repeat from finding its leases.
+    pub(super) fn keep_small(&self, receiving: &mut LongPoll, receive: &mut Receive) {
+        let room = receiving.room.as_ref();
+        receiving.tries_small |=
+            receiving.room_to_propose().is_none() && room.is_some_and(|room| !room.fits(usize::MAX));
+        if receiving.tries_small && self.has_small_receives() {
+            shrink(receive, room);
+            receive.max_first_bytes = SMALL_ANSWER_BYTES as u64;
+        }
+    }
+
+    /// Whether the receive may ask for a small reply. In an older format it may get a large one, which only a lease can give back.
+    fn fits_small(&self, receiving: &LongPoll, room: &Room) -> bool {
+        room.fits(1) && (!receiving.call.receive.auto_ack || self.has_small_receives())
+    }
+
+    fn has_small_receives(&self) -> bool {
+        self.entry_format().is_ok_and(|format| Feature::SmallReceives.is_in(format))
+    }
+
+    async fn smallest_next(&self, receiving: &LongPoll) -> Result<Option<u64>, CallError> {
+        let (state, queues) = (self.state.clone(), receiving.call.receive.queues.clone());
+        self.config.work.run(move || smallest_next(&*state, &queues)).await.map_err(|fault| self.fault(&fault))
     }
 
     /// Whether a condition comes to hold `by` that time. It fails if the node closes its receives.

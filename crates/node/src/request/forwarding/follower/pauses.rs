@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use bytes::Bytes;
 use prost::Message as _;
-use ticketrail_core::Reply;
 use ticketrail_proto::raft::{self as pb, forward_reply::Outcome};
 
 use crate::call::room::{ReplyRoom, Room};
@@ -39,29 +37,12 @@ impl Pauses {
         lacks_room
     }
 
-    /// Drops the leased messages that a leader of 0.3.0 has sent although they do not fit. Returns the tokens to release.
-    pub(super) fn drop_unfit(&self, call: u64, outcome: &mut Outcome) -> Vec<Bytes> {
-        let Outcome::Polled(pb::Polled { honours_pauses: false, messages, reply, .. }) = outcome else {
-            return Vec::new();
-        };
-        let bytes = messages.iter().map(pb::PolledMessage::encoded_len).sum();
-        let fits = self.rooms.get(&call).and_then(Weak::upgrade).is_none_or(|room| room.fits(bytes));
-        // Messages that were acked have no token.
-        if fits || messages.iter().all(|message| message.token.is_empty()) {
-            return Vec::new();
-        }
-        // A token that shared its buffer with the bodies would keep them in memory.
-        let tokens = messages.iter().map(|message| Bytes::copy_from_slice(&message.token)).collect();
-        let is_replayed = reply.take().and_then(|reply| Reply::decode(reply).ok()).is_some_and(|reply| reply.replayed);
-        let (no_room, dropped) =
-            if is_replayed { (NoRoom::Leased(tokens), Vec::new()) } else { (NoRoom::Released, tokens) };
-        *outcome = wire::of_no_room(no_room);
-        dropped
-    }
-
     /// Counts the answer to a call against its room, if it has one. Returns whether there is a change to send.
-    pub(super) fn answered(&mut self, call: u64, outcome: &Outcome) -> bool {
+    pub(super) fn answered(&mut self, call: u64, outcome: &mut Outcome) -> bool {
         let Some(room) = self.rooms.remove(&call).and_then(|room| room.upgrade()) else { return false };
+        if let Some(no_room) = past_pause(outcome, &room) {
+            *outcome = wire::of_no_room(no_room);
+        }
         let bytes = outcome.encoded_len();
         room.fill(bytes);
         self.unchecked_bytes += bytes;
@@ -93,6 +74,17 @@ impl Pauses {
     }
 }
 
+/// The leases that a leader of 0.3.0 has sent although they do not fit. It would go on sending them.
+fn past_pause(outcome: &Outcome, room: &Room) -> Option<NoRoom> {
+    let Outcome::Polled(pb::Polled { honours_pauses: false, messages, .. }) = outcome else { return None };
+    // Messages that were acked have no token.
+    if messages.first()?.token.is_empty() || room.fits(messages.iter().map(pb::PolledMessage::encoded_len).sum()) {
+        return None;
+    }
+    // A token that shared its buffer with the bodies would keep them in memory.
+    Some(NoRoom::Leased(messages.iter().map(|message| message.token.to_vec().into()).collect()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -100,20 +92,19 @@ mod tests {
 
     #[test]
     fn only_leased_bodies_from_an_older_leader_are_dropped_if_they_do_not_fit() {
-        let dropped = |honours_pauses, token: &'static str, bytes, replayed| {
-            let messages =
-                vec![pb::PolledMessage { token: token.into(), content: vec![0; bytes].into(), ..Default::default() }];
-            let reply = Some(Reply { replayed, ..Reply::default() }.encode_to_vec().into());
-            let sent = Outcome::Polled(pb::Polled { honours_pauses, messages, reply, ..Default::default() });
-            let (mut pauses, mut outcome, room): (_, _, Room) = (Pauses::default(), sent.clone(), TestRoom::with(100));
+        let is_dropped = |honours_pauses, token: &'static str, bytes| {
+            let message =
+                pb::PolledMessage { token: token.into(), content: vec![0; bytes].into(), ..Default::default() };
+            let mut outcome =
+                Outcome::Polled(pb::Polled { honours_pauses, messages: vec![message], ..Default::default() });
+            let (mut pauses, room): (_, Room) = (Pauses::default(), TestRoom::with(100));
             pauses.watch(1, &room);
-            (pauses.drop_unfit(1, &mut outcome), Some(outcome).filter(|outcome| *outcome != sent))
+            pauses.answered(1, &mut outcome);
+            outcome == wire::of_no_room(NoRoom::Leased(vec![token.into()]))
         };
-        let tokens = vec![Bytes::from("token")];
-        assert_eq!(dropped(false, "token", 200, false), (tokens.clone(), Some(wire::of_no_room(NoRoom::Released))));
-        assert_eq!(dropped(false, "token", 200, true), (Vec::new(), Some(wire::of_no_room(NoRoom::Leased(tokens)))));
+        assert!(is_dropped(false, "token", 200));
         for (honours_pauses, token, bytes) in [(true, "token", 200), (false, "", 200), (false, "token", 50)] {
-            assert_eq!(dropped(honours_pauses, token, bytes, false), (Vec::new(), None));
+            assert!(!is_dropped(honours_pauses, token, bytes));
         }
     }
 }

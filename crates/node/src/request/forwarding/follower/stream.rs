@@ -163,11 +163,7 @@ impl LeaderStream {
 
     /// Passes an answer of the leader on to its attempt.
     pub(super) fn told(&self, call: u64, mut outcome: Outcome) {
-        let dropped = self.inner.lock().pauses.drop_unfit(call, &mut outcome);
-        if !dropped.is_empty() {
-            self.releases.give_back(dropped, Repeats::Possible);
-        }
-        if self.inner.lock().pauses.answered(call, &outcome) {
+        if self.inner.lock().pauses.answered(call, &mut outcome) {
             self.filled.notify_one();
         }
         // The call counts as in flight until its leases are handed on, because a shutdown waits for both.
@@ -252,7 +248,7 @@ impl LeaderStream {
 /// Releases the leases in an answer that no attempt reads.
 fn give_back(releases: &LeaseReleases, unread: Outcome, repeats: Repeats) {
     let tokens = match (unread, repeats) {
-        // The leader has kept these for a repeat.
+        // These were kept for a repeat.
         (Outcome::Refused(pb::Refused { no_room: Some(kept), .. }), Repeats::Over) => kept.tokens,
         (unread, _) => wire::tokens(unread),
     };

@@ -112,7 +112,11 @@ impl Follower {
     pub(super) fn start(net: &Net, config: NodeConfig, leader: &Leader) -> Self {
         let id = config.node_id;
         let (raft_status, stands) = watch::channel(following(Some(1), 1));
-        let state = Arc::new(Behind { live: AnyState::new(leader.state.clone()), held: Mutex::default() });
+        let state = Arc::new(Behind {
+            live: AnyState::new(leader.state.clone()),
+            held: Mutex::default(),
+            format: Mutex::default(),
+        });
         let cut_off = watch::Sender::new(false);
         let (tell, lead) = watch::channel(None);
         let shared = shared(net, config, (stands, lead, cut_off.subscribe()), state.clone());
@@ -137,6 +141,11 @@ impl Follower {
     /// Sets the leader that this node believes in.
     pub(super) fn follows(&self, leader: Option<u64>, term: u64) {
         self.raft_status.send_replace(following(leader, term));
+    }
+
+    /// Sets the entry format that this node believes in.
+    pub(super) fn sees_format(&self, format: u32) {
+        *self.state.format.lock() = Some(format);
     }
 
     /// Stops applying, or catches up.
@@ -300,11 +309,17 @@ impl Consensus for Follows {
 struct Behind {
     live: AnyState,
     held: Mutex<Option<LogId>>,
+    /// Shown instead of the real entry format.
+    format: Mutex<Option<u32>>,
 }
 
 impl AppliedState for Behind {
     fn answer(&self, query: &Query) -> Result<Answer, Fault> {
-        self.live.answer(query)
+        let mut answer = self.live.answer(query)?;
+        if let (Answer::Clock(clock), Some(format)) = (&mut answer, *self.format.lock()) {
+            clock.entry_format = format;
+        }
+        Ok(answer)
     }
 
     fn next_due(&self) -> Result<Option<Timestamp>, Fault> {

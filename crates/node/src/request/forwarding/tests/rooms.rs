@@ -149,6 +149,28 @@ async fn a_large_message_among_small_ones_is_left_to_others_and_the_receive_goes
 }
 
 #[tokio::test(start_paused = true)]
+async fn before_format_12_a_receive_with_small_room_waits_at_its_follower() {
+    let (_net, leader, follower) = pair(simulated()).await;
+    follower.sees_format(11);
+    let room = TestRoom::with(SMALL_ANSWER_BYTES);
+    let leasing = start(&follower.handle, &room, ReceiveCall { wait: Duration::from_secs(10), ..lease(None) });
+    for has_large in [false, true] {
+        if has_large {
+            send_large(&leader).await;
+        }
+        pass_async(Duration::from_secs(2)).await;
+        assert_eq!(follower.shared.forwarding.polls(), 0);
+    }
+    assert_eq!(counts(start(&follower.handle, &TestRoom::with(usize::MAX), lease(None))).await, [(1, 0)]);
+    send_small(&leader).await;
+    assert_eq!(counts(leasing).await, [(1, 0)]);
+    send_small(&leader).await;
+    assert_no_room(take(&follower.handle, &room, 0)).await;
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_small_message_before_large_ones_is_delivered() {
     let (_net, leader, follower) = pair(simulated()).await;
     send_small(&leader).await;
@@ -227,7 +249,10 @@ async fn a_receive_that_is_refused_for_a_large_message_can_be_retried_with_its_i
     for handle in [&leader.handle, &follower.handle] {
         send_large(&leader).await;
         let id = Some(RequestId { session: session(&follower).await, seq: 1, ..RequestId::default() });
-        assert_no_room(start(handle, &TestRoom::with(SMALL_ANSWER_BYTES), lease(id))).await;
+        for repeat in [false, true] {
+            let refused = start(handle, &TestRoom::with(SMALL_ANSWER_BYTES), ReceiveCall { repeat, ..lease(id) });
+            assert!(refused.await.expect("no panic").is_err_and(|refused| refused.lacks_room || repeat));
+        }
         assert_eq!(counts(start(handle, &TestRoom::with(usize::MAX), lease(id))).await, [(1, 0)]);
     }
     follower.stop().await;
@@ -237,7 +262,8 @@ async fn a_receive_that_is_refused_for_a_large_message_can_be_retried_with_its_i
 #[tokio::test(start_paused = true)]
 async fn a_follower_releases_a_late_grant_unless_its_client_has_got_it_elsewhere() {
     let (net, leader, follower) = pair(simulated()).await;
-    for is_repeated in [true, false] {
+    for (format, is_repeated) in [(11, true), (12, true), (12, false)] {
+        follower.sees_format(format);
         let id = Some(RequestId { session: session(&follower).await, seq: 1, ..RequestId::default() });
         send_small(&leader).await;
         net.hold_answers(&address(1), true);
