@@ -16,16 +16,19 @@ use http_body::{Frame, SizeHint};
 use ticketrail_core::reply::SingletonLease;
 use ticketrail_node::Handle;
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::{Response, Status};
+
+use crate::stream::Outgoing;
 
 /// The transport gets this many bytes at a time, one HTTP/2 frame. It asks for the next piece when it has had room for
 /// the last one.
 const PIECE: usize = 16 << 10;
 
-/// How long unsent leases wait for a repeat of their request.
-const REPEAT_WITHIN: Duration = Duration::from_secs(2);
+/// Unsent leases wait for a repeat of their request until at most so long before they expire.
+const RELEASE_AHEAD: Duration = Duration::from_secs(1);
 
 /// In the extensions of a request: its answer is sent on in another protocol. [`OnTheWay`] then stays in those of the response.
 #[derive(Debug, Clone, Copy, Default)]
@@ -54,8 +57,8 @@ struct Leases {
 struct Unsent {
     /// Those of messages.
     tokens: Vec<Bytes>,
-    /// Whether a repeat of the request gets the same.
-    is_repeatable: bool,
+    /// Until when they are kept for a repeat of the request.
+    kept_until: Option<Instant>,
     singleton: Option<SingletonLease>,
 }
 
@@ -71,9 +74,9 @@ impl OnTheWay {
         self.0.lock().tokens.extend(tokens.into_iter().filter(|token| !token.is_empty()));
     }
 
-    /// Notes that the request has an id, with which a repeat gets the same leases.
-    pub(crate) fn expect_repeat(&self) {
-        self.0.lock().is_repeatable = true;
+    /// Notes that the request has an id, with which a repeat gets the same leases. The shortest has so much time `left`.
+    pub(crate) fn expect_repeat(&self, left: Duration) {
+        self.0.lock().kept_until = Some(self.0.handle.now() + left - RELEASE_AHEAD.min(left / 10));
     }
 
     /// Notes that the client may have all that were added.
@@ -98,6 +101,21 @@ impl OnTheWay {
         }
     }
 
+    /// Ends a frame after each of the `responses` that has leases. tonic would join all that are ready, and a client could get the
+    /// first one whole while their frame counts as unsent.
+    pub(crate) fn one_per_frame<T: 'static>(&self, mut responses: Outgoing<T>) -> Outgoing<T> {
+        let (leases, mut ends_frame) = (self.clone(), false);
+        Box::pin(futures::stream::poll_fn(move |context| {
+            if std::mem::take(&mut ends_frame) {
+                context.waker().wake_by_ref();
+                return Poll::Pending;
+            }
+            let next = ready!(responses.as_mut().poll_next(context));
+            ends_frame = !leases.0.lock().tokens.is_empty();
+            Poll::Ready(next)
+        }))
+    }
+
     /// Attaches the leases to their response.
     pub(crate) fn leave_with<T>(self, mut response: Response<T>) -> Response<T> {
         response.extensions_mut().insert(self);
@@ -113,16 +131,16 @@ impl Leases {
 
 impl Drop for Leases {
     fn drop(&mut self) {
-        let Unsent { tokens, is_repeatable, singleton } = std::mem::take(&mut *self.lock());
-        if !is_repeatable {
+        let Unsent { tokens, kept_until, singleton } = std::mem::take(&mut *self.lock());
+        if kept_until.is_none() {
             self.handle.give_back(tokens);
-        } else if !tokens.is_empty()
+        } else if let Some(until) = kept_until.filter(|_| !tokens.is_empty())
             && let Ok(runtime) = tokio::runtime::Handle::try_current()
         {
             let handle = self.handle.clone();
             runtime.spawn(async move {
                 // A task that outlived the node would keep its stores open.
-                if tokio::time::timeout(REPEAT_WITHIN, handle.receives_closed()).await.is_err() {
+                if timeout_at(until, handle.receives_closed()).await.is_err() {
                     handle.give_back_unless_repeated(tokens);
                 }
             });

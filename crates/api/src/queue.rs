@@ -220,7 +220,7 @@ impl QueueService for QueueApi {
         let (share, outbox) = (Share::of(&request), Outbox::default());
         let leases = OnTheWay::new(self.handle.clone());
         let held = (share, outbox.clone(), leases.clone());
-        let outgoing = consume::serve(self.clone(), request, closing, held);
+        let outgoing = leases.one_per_frame(consume::serve(self.clone(), request, closing, held));
         let mut response = leases.leave_with(Response::new(leader::name_in_stream(outgoing, leader)));
         response.extensions_mut().insert(outbox);
         Ok(response)
@@ -248,6 +248,7 @@ impl QueueService for QueueApi {
         if poll.is_refused(&deliveries) {
             return Err(Refusal::too_many_receives().into());
         }
+        let left_ms = deliveries.iter().map(|delivery| delivery.remaining_ms).min().unwrap_or(0);
         let skipped = self.handle.skipped();
         let response = v1::ReceiveResponse {
             deliveries: deliveries.into_iter().map(|delivery| message::delivery(delivery, skipped)).collect(),
@@ -258,7 +259,7 @@ impl QueueService for QueueApi {
         let (held, leases) = (share.hold_anyway(response.encoded_len()), OnTheWay::new(self.handle.clone()));
         leases.add(response.deliveries.iter().map(|delivery| delivery.lease_token.clone()));
         if has_id {
-            leases.expect_repeat();
+            leases.expect_repeat(Duration::from_millis(left_ms));
         }
         Ok(leases.leave_with(held.with(response)))
     }

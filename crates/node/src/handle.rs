@@ -251,7 +251,7 @@ impl Handle {
         self.release(tokens, Repeats::Over);
     }
 
-    /// The same for a receive with a request id. The leases that a repeat has got stay, and before entry format 12 all do.
+    /// The same for a receive with a request id. The leases that a repeat has got stay.
     pub fn give_back_unless_repeated(&self, tokens: impl IntoIterator<Item = Bytes>) {
         self.release(tokens, Repeats::Possible);
     }

@@ -33,6 +33,7 @@ mod overlay;
 mod plausibility;
 mod receive;
 mod recover;
+pub(crate) mod repeated_leases;
 pub(crate) mod replay;
 mod runtime;
 mod seal;

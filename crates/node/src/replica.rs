@@ -139,7 +139,13 @@ impl Replica {
             config.clock.clone(),
             lead.clone(),
         ));
-        let releases = Arc::new(LeaseReleases::new(state.clone(), queue.clone(), in_flight.clone(), broken.clone()));
+        let releases = Arc::new(LeaseReleases::new(
+            state.clone(),
+            queue.clone(),
+            in_flight.clone(),
+            hints.repeated.clone(),
+            broken.clone(),
+        ));
         let forwarding = Arc::new(ForwardingClient::new(config.proposal_queue_bytes, config.max_waiting_receives));
         let (tell_cut_off, cut_off) = watch::channel(false);
         let first_term = raft_status.borrow().term;

@@ -1,6 +1,7 @@
 //! Limits for what clients keep waiting: unfinished requests, unread answers, receives and streams. For the whole server, and for each
 //! connection or each [`Requester`], so that no client can use up what the other clients need.
 
+mod held;
 mod results;
 
 use std::collections::HashMap;
@@ -9,7 +10,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use ticketrail_core::limits;
@@ -19,6 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
+pub(crate) use self::held::{Held, Outbox};
 use super::ReadTurn;
 use super::buffers::{Buffers, Pressure};
 use crate::call;
@@ -264,11 +265,6 @@ impl Share {
         Ok(partial)
     }
 
-    /// Counts an answer in a protocol other than gRPC, until the last clone of the returned bytes is dropped.
-    pub fn unsent(&self, bytes: Bytes) -> Bytes {
-        Bytes::from_owner(Sending { _held: vec![self.hold_anyway(bytes.len())], bytes })
-    }
-
     /// Waits until no other message of this requester is decompressed. So requesters take turns.
     pub async fn turn_to_inflate(&self) -> tokio::sync::MutexGuard<'_, ()> {
         self.1.inflating.lock().await
@@ -383,27 +379,6 @@ impl Share {
             // An answer on another connection may make room too, and that does not wake this one.
             let _ = tokio::time::timeout(AGAIN, sent).await;
         }
-    }
-
-    /// Counts an answer of this size until it is sent. `None`: there is no room for it.
-    pub(crate) fn hold(&self, bytes: usize) -> Option<Held> {
-        self.fits(bytes).then(|| self.hold_anyway(bytes))
-    }
-
-    /// The same, but only a large answer is refused.
-    pub(crate) fn hold_if_small_or_fits(&self, bytes: usize) -> Result<Held, Refusal> {
-        let is_allowed = bytes <= limits::SMALL_ANSWER_BYTES || self.fits(bytes);
-        is_allowed.then(|| self.hold_anyway(bytes)).ok_or_else(Refusal::unread_answers)
-    }
-
-    /// The same for an answer that cannot be undone, so it ignores the limit.
-    pub(crate) fn hold_anyway(&self, bytes: usize) -> Held {
-        let is_apart = self.1.unsent.load(Ordering::Relaxed) >= self.0.all.buffers().unsent().of_requester / 2 * 3;
-        let held = Held { share: self.clone(), bytes, is_apart };
-        for unsent in held.counters() {
-            unsent.fetch_add(bytes, Ordering::Relaxed);
-        }
-        held
     }
 
     /// Counts an unfinished request. `None`: there are too many.
@@ -540,38 +515,6 @@ impl PollPlace {
 /// How often a connection checks whether other connections have made room.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// An unsent answer. Dropping it frees its memory.
-#[derive(Debug)]
-pub(crate) struct Held {
-    share: Share,
-    bytes: usize,
-    is_apart: bool,
-}
-
-impl Held {
-    fn counters(&self) -> [&AtomicUsize; 3] {
-        let Connection { all, own, .. } = &*self.share.0;
-        [&own.unsent, &self.share.1.unsent, if self.is_apart { &all.0.unsent_apart } else { &all.0.unsent }]
-    }
-
-    /// Attaches this to its answer.
-    pub(crate) fn with<T>(self, answer: T) -> Response<T> {
-        let (mut response, outbox) = (Response::new(answer), Outbox::default());
-        outbox.put(self);
-        response.extensions_mut().insert(outbox);
-        response
-    }
-}
-
-impl Drop for Held {
-    fn drop(&mut self) {
-        for unsent in self.counters() {
-            unsent.fetch_sub(self.bytes, Ordering::Relaxed);
-        }
-        self.share.0.room.notify_waiters();
-    }
-}
-
 /// An unfinished request.
 #[derive(Debug)]
 pub struct Partial {
@@ -612,34 +555,6 @@ impl Drop for Partial {
         for waiting in [&own.waiting, &requester.waiting, &all.0.waiting] {
             waiting.fetch_sub(1, Ordering::Relaxed);
         }
-    }
-}
-
-/// The answers of one call until their bytes are sent. Travels in the extensions of the response.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Outbox(Arc<Mutex<Vec<Held>>>);
-
-impl Outbox {
-    /// Adds an answer.
-    pub(crate) fn put(&self, held: Held) {
-        self.0.lock().push(held);
-    }
-
-    /// Attaches the answers to the bytes that contain them. They count until the last clone of these bytes is dropped.
-    pub(super) fn sending(&self, bytes: Bytes) -> Bytes {
-        let held = std::mem::take(&mut *self.0.lock());
-        if held.is_empty() { bytes } else { Bytes::from_owner(Sending { bytes, _held: held }) }
-    }
-}
-
-struct Sending {
-    bytes: Bytes,
-    _held: Vec<Held>,
-}
-
-impl AsRef<[u8]> for Sending {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
     }
 }
 

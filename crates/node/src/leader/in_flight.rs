@@ -33,9 +33,9 @@ struct Inner {
 }
 
 /// Identifies a request: by its session and number, or by the two halves of a 16-byte id.
-pub(super) type RequestKey = (u64, u64, u64, u64);
+type RequestKey = (u64, u64, u64, u64);
 
-pub(super) fn key_of(id: &RequestId) -> RequestKey {
+fn key_of(id: &RequestId) -> RequestKey {
     (id.session, id.seq, id.token_high, id.token_low)
 }
 

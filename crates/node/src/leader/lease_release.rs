@@ -1,7 +1,6 @@
 //! Releases messages that were leased to a receiver which has disconnected. They are ready again at once, and no failure is
 //! counted. Singletons are released in the same way.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -12,9 +11,10 @@ use ticketrail_core::reply::{Handle, SingletonLease};
 use ticketrail_core::{Command, Feature, RequestId, limits};
 use tokio::sync::Notify;
 
-use crate::leader::in_flight::{InFlight, RequestKey, key_of};
+use crate::leader::in_flight::InFlight;
 use crate::leader::proposal_queue::{PendingRequest, ProposalQueue, ReplyReceiver};
 use crate::raft::consensus::AppliedState;
+use crate::raft::repeated_leases::RepeatedLeases;
 use crate::system::broken::Broken;
 
 /// Tokens, and singletons, that may wait to be released through the leader. Leases beyond that are left to expire.
@@ -23,7 +23,7 @@ const WAITING: usize = 100_000;
 /// Whether another attempt of a receive may deliver the leases that this one could not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Repeats {
-    /// Its request id is known elsewhere. `apply` keeps the leases that a repeat has got.
+    /// Its request id is known elsewhere. The leases that a repeat has got stay.
     Possible,
     /// Only this node could repeat it, and will not.
     Over,
@@ -42,8 +42,7 @@ pub(crate) struct LeaseReleases {
     queue: Arc<ProposalQueue>,
     in_flight: Arc<InFlight>,
     broken: Arc<Broken>,
-    /// The requests whose leases only their first attempt has, which has not handed them out yet.
-    claims: Mutex<BTreeSet<RequestKey>>,
+    repeated: Arc<RepeatedLeases>,
     /// Tokens of leases that another node granted. They are released through the leader.
     tokens: Mutex<Vec<(Bytes, Release)>>,
     singletons: Mutex<Vec<ReleaseSingleton>>,
@@ -57,6 +56,7 @@ impl LeaseReleases {
         state: Arc<dyn AppliedState>,
         queue: Arc<ProposalQueue>,
         in_flight: Arc<InFlight>,
+        repeated: Arc<RepeatedLeases>,
         broken: Arc<Broken>,
     ) -> Self {
         let (tokens, singletons) = (Mutex::default(), Mutex::default());
@@ -65,7 +65,7 @@ impl LeaseReleases {
             queue,
             in_flight,
             broken,
-            claims: Mutex::default(),
+            repeated,
             tokens,
             singletons,
             given: Notify::new(),
@@ -74,7 +74,7 @@ impl LeaseReleases {
     }
 
     /// Proposes to release leases that this node granted to the request `id`. If the proposal is lost, the leases expire,
-    /// which counts as a failure. If a repeat of the request is in flight, it gets the leases instead.
+    /// which counts as a failure. A repeat of the request that has the leases, or is in flight, keeps them.
     pub(crate) fn release(&self, id: Option<RequestId>, handles: Vec<Handle>) -> Option<ReplyReceiver> {
         let tokens = self.tokens_of(id, handles);
         if tokens.is_empty() {
@@ -88,16 +88,6 @@ impl LeaseReleases {
         Some(waiting)
     }
 
-    /// Notes that the first attempt of a request has its leases.
-    pub(crate) fn claim(&self, id: &RequestId) {
-        self.claims.lock().insert(key_of(id));
-    }
-
-    /// Ends that claim. Returns false if it has ended already, as it does when a repeat gets the leases.
-    pub(crate) fn end_claim(&self, id: &RequestId) -> bool {
-        self.claims.lock().remove(&key_of(id))
-    }
-
     fn tokens_of(&self, id: Option<RequestId>, handles: Vec<Handle>) -> Vec<Bytes> {
         if handles.is_empty() || id.is_some_and(|id| self.in_flight.has(&id)) {
             return Vec::new();
@@ -106,16 +96,16 @@ impl LeaseReleases {
             self.broken.report(fault.to_string());
             Vec::new()
         });
-        deliveries.into_iter().map(|delivery| delivery.token).collect()
+        deliveries
+            .into_iter()
+            .map(|delivery| delivery.token)
+            .filter(|token| id.is_none() || !self.repeated.has(token))
+            .collect()
     }
 
     /// Queues leases of another node to be released soon.
     pub(crate) fn give_back(&self, tokens: impl IntoIterator<Item = Bytes>, repeats: Repeats) {
         let release = Release { unless_repeated: repeats == Repeats::Possible, unseen: false };
-        if release.unless_repeated && !self.has_node_releases() {
-            // In an older format, nothing could tell whether a repeat has them.
-            return;
-        }
         let mut waiting = self.tokens.lock();
         let room = WAITING.saturating_sub(waiting.len());
         waiting.extend(tokens.into_iter().take(room).map(|token| (token, release)));
@@ -142,20 +132,30 @@ impl LeaseReleases {
         are_waiting || self.is_returning.load(Ordering::SeqCst)
     }
 
-    /// The next leases to release through the leader, as one command. Waits until there are some.
-    pub(crate) async fn next(&self) -> Command {
+    /// The next leases to release through the leader, as one command. Waits until there are some. `catch_up` waits until this node has
+    /// applied all that is committed.
+    pub(crate) async fn next<F: Future>(&self, catch_up: impl Fn() -> F) -> Command {
         loop {
             self.is_returning.store(true, Ordering::SeqCst);
             if let Some(release) = self.singletons.lock().pop() {
                 tracing::debug!(epoch = release.epoch, "has the singleton of a caller that has gone released");
                 return Command::ReleaseSingleton(release);
             }
-            let tokens: Vec<_> = {
+            let mut tokens: Vec<_> = {
                 let mut waiting = self.tokens.lock();
                 let many = waiting.len().min(limits::BATCH);
                 waiting.drain(..many).collect()
             };
             if !tokens.is_empty() {
+                let is_checked_by_apply = self.has_node_releases();
+                if !is_checked_by_apply && tokens.iter().any(|(_, release)| release.unless_repeated) {
+                    catch_up().await;
+                }
+                tokens.retain(|(token, release)| !(release.unless_repeated && self.repeated.has(token)));
+                tokens.iter_mut().for_each(|(_, release)| release.unless_repeated &= is_checked_by_apply);
+                if tokens.is_empty() {
+                    continue;
+                }
                 tracing::debug!(count = tokens.len(), "has the leases of a receiver that has gone released");
                 return commit(tokens);
             }
@@ -164,7 +164,8 @@ impl LeaseReleases {
         }
     }
 
-    fn has_node_releases(&self) -> bool {
+    /// Whether `apply` knows which leases were repeated, and which were never seen.
+    pub(crate) fn has_node_releases(&self) -> bool {
         self.state.clock().is_ok_and(|clock| Feature::NodeReleases.is_in(clock.entry_format))
     }
 }

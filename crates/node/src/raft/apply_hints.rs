@@ -2,6 +2,7 @@
 //! due. These are hints that can be read from the state again. So they are merged, and need no queue.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
@@ -11,6 +12,7 @@ use tokio::sync::{Notify, watch};
 
 use crate::raft::digest::DigestSampler;
 use crate::raft::durations::Stopwatch;
+use crate::raft::repeated_leases::RepeatedLeases;
 use crate::raft::seal::SealWatch;
 use crate::raft::singleton_watch::WatchedSingletons;
 use crate::raft::watches::Watches;
@@ -47,6 +49,8 @@ pub(crate) struct ApplyHints {
     pub(crate) watches: Watches,
     /// Kept on leaders and followers.
     pub(crate) seal: SealWatch,
+    /// Kept on leaders and followers.
+    pub(crate) repeated: Arc<RepeatedLeases>,
     /// Runs on the leader, and keeps its times after the term.
     pub(crate) stopwatch: Stopwatch,
 }
@@ -112,6 +116,7 @@ impl Default for ApplyHints {
             digest: DigestSampler::default(),
             watches: Watches::default(),
             seal: SealWatch::default(),
+            repeated: Arc::default(),
             stopwatch: Stopwatch::default(),
         }
     }

@@ -237,6 +237,7 @@ impl Applier {
         if let Some(proposed_at_ms) = entry.proposed_at_ms {
             self.hints.digest.applied(proposed_at_ms, &self.store)?;
             self.hints.applied(entry.effects);
+            entry.replies.0.iter().flatten().for_each(|reply| self.hints.repeated.applied(reply));
         }
         Ok(entry.replies)
     }

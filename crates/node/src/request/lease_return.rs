@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketrail_core::Rejection;
+use ticketrail_core::{Query, Rejection};
 use tokio::sync::watch;
 
 use crate::call::caller::Source;
-use crate::call::{Call, CallError};
+use crate::call::{Call, CallError, Freshness};
 use crate::request::shared::Shared;
 
 /// How long a follower tries to return leases.
@@ -18,7 +18,7 @@ const PATIENCE: Duration = Duration::from_secs(10);
 pub(crate) async fn run(shared: Arc<Shared>, mut stop: watch::Receiver<bool>) {
     let returning = async {
         loop {
-            let command = shared.releases.next().await;
+            let command = shared.releases.next(|| shared.query(Query::Clock, Freshness::Linearizable)).await;
             let call = Call { command, id: None, repeat: false, timeout: PATIENCE, audit: None };
             match shared.propose_with_retries(Source::default(), call).await {
                 // The singleton was taken from its holder already.

@@ -186,7 +186,7 @@ async fn a_reply_over_http_that_is_cut_off_costs_no_attempt_with_or_without_an_i
     for id in ["", r#","requestId":{"token":"AQEBAQEBAQEBAQEBAQEBAQ=="}"#] {
         // In JSON, that is more than the kernel's buffers hold.
         send(&mut client, "orders", &["\u{1}".repeat(1 << 20).as_str(); 3]).await;
-        let body = format!(r#"{{"queue":"orders","maxMessages":3,"lease":"600s"{id}}}"#);
+        let body = format!(r#"{{"queue":"orders","maxMessages":3,"lease":"10s"{id}}}"#);
         let head = "POST /ticketrail.v1.QueueService/Receive?text HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json";
         let mut socket = tokio::net::TcpStream::connect(server.http()).await.expect("a connection");
         socket
@@ -200,9 +200,30 @@ async fn a_reply_over_http_that_is_cut_off_costs_no_attempt_with_or_without_an_i
         for _ in 0..3 {
             let request = v1::ReceiveRequest { auto_ack: true, ..receive("orders", 1, Duration::from_secs(15)) };
             let again = client.receive(request).await.expect("a receive").into_inner().deliveries;
-            assert_eq!(again.iter().map(|one| one.receive_count).collect::<Vec<_>>(), [2]);
+            assert_eq!(again.iter().map(|one| (one.receive_count, one.failures)).collect::<Vec<_>>(), [(2, 0)]);
         }
     }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_that_has_arrived_is_not_released_with_the_next_one() {
+    let server = Server::start().await;
+    let mut client = server.queues().await;
+    send(&mut client, "orders", &["small", &"x".repeat(1 << 20)]).await;
+    let endpoint = Channel::from_shared(format!("http://{}", server.address)).expect("an address");
+    let narrow = endpoint.initial_stream_window_size(64 << 10).connect().await.expect("a connection");
+    let start =
+        Some(v1::ConsumeStart { queue: "orders".into(), max_batch: 1, lease: seconds(600), ..Default::default() });
+    let (requests, outgoing) = tokio::sync::mpsc::channel(1);
+    requests.send(v1::ConsumeRequest { start, add_credits: 2, ..Default::default() }).await.expect("taken");
+    let outgoing = tokio_stream::wrappers::ReceiverStream::new(outgoing);
+    let mut stream = QueueServiceClient::new(narrow).consume(outgoing).await.expect("a stream").into_inner();
+    let first = stream.message().await.expect("a response").and_then(|response| response.part);
+    let Some(v1::consume_response::Part::Deliveries(first)) = first else { panic!("expected deliveries") };
+    drop((stream, requests));
+    let again = client.receive(receive("orders", 2, Duration::from_secs(15))).await.expect("a receive").into_inner();
+    assert_eq!((first.deliveries.len(), again.deliveries.len()), (1, 1));
     server.stop().await;
 }
 

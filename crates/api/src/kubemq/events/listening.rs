@@ -173,8 +173,6 @@ impl Listening {
             // This goes on if the client leaves now. It has them.
             let _ = tokio::spawn(async move { work.settle_for_client(&sent, &How::Ack).await }).await;
         }
-        // A client that does not read its events gets no more of them.
-        self.share.room().await;
         // If the queue of a subscriber that listens is gone, its presence makes another one.
         let auto_create = !self.channel.is_stored;
         // Before entry format 12, an ack at once needs room for the largest answer. A lease needs it only for its own.
@@ -193,8 +191,8 @@ impl Listening {
                 }
             }
             Err(failed) if failed.lacks_room => {
-                // This subscriber reads, but its client has no room for the next event. It must learn that before events expire.
-                self.refusals += usize::from(!self.channel.is_stored && self.share.has_room());
+                // The subscriber must learn of that before its events expire.
+                self.refusals += usize::from(!self.channel.is_stored);
                 if self.refusals >= REFUSALS {
                     return Err(Refusal::unread_answers());
                 }

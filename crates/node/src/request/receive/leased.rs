@@ -28,7 +28,7 @@ enum Read {
     /// They count against the room now.
     Fit(Vec<Delivery>),
     /// They were dropped again. `lease` is what is left of the shortest lease.
-    TooLarge { room: Room, bytes: usize, lease: Duration, tokens: Vec<Bytes> },
+    TooLarge { room: Room, bytes: usize, lease: Duration, has_steps: bool, tokens: Vec<Bytes> },
 }
 
 impl Read {
@@ -40,8 +40,9 @@ impl Read {
             return Self::Fit(deliveries);
         }
         let lease = deliveries.iter().map(|delivery| delivery.remaining_ms).min().unwrap_or_default();
+        let has_steps = deliveries.iter().any(|delivery| delivery.saga.is_some());
         let tokens = deliveries.into_iter().map(|delivery| delivery.token).collect();
-        Self::TooLarge { room, bytes, lease: Duration::from_millis(lease), tokens }
+        Self::TooLarge { room, bytes, lease: Duration::from_millis(lease), has_steps, tokens }
     }
 }
 
@@ -60,7 +61,7 @@ impl Shared {
         (term, waited): (u64, Duration),
     ) -> Polled {
         let mut unread =
-            Unread::new(self.releases.clone(), receiving.call.id, received.handles.clone(), reply.replayed);
+            Unread { handles: received.handles.clone(), id: receiving.call.id, releases: self.releases.clone() };
         let mut room_by = None;
         let tokens = loop {
             match self.read_leased(received, receiving.room.clone()).await {
@@ -74,9 +75,11 @@ impl Shared {
                 Ok(Read::TooLarge { tokens, bytes, .. }) if receiving.tries_small && bytes > SMALL_ANSWER_BYTES => {
                     break tokens;
                 }
-                Ok(Read::TooLarge { room, bytes, lease, tokens }) => {
-                    // Most of the lease is for the work.
-                    let longest = self.config.clock.now() + ROOM_GRACE.min(lease / 4);
+                Ok(Read::TooLarge { room, bytes, lease, has_steps, tokens }) => {
+                    // Most of the lease is for the work. But in an older format, a release puts a saga's step in doubt.
+                    let is_costly = has_steps && !self.releases.has_node_releases();
+                    let longest =
+                        self.config.clock.now() + if is_costly { lease / 4 * 3 } else { ROOM_GRACE.min(lease / 4) };
                     let by = *room_by.get_or_insert(longest.min(receiving.room_by()));
                     let is_over = self.look_until(by, || room.fits(bytes) || !self.leads_in(term)).await;
                     if is_over != Ok(true) || !self.leads_in(term) {
@@ -116,30 +119,17 @@ impl Shared {
 struct Unread {
     handles: Vec<Handle>,
     id: Option<RequestId>,
-    /// The same id, if this is the attempt that was granted the leases.
-    claimed: Option<RequestId>,
     releases: Arc<LeaseReleases>,
 }
 
 impl Unread {
-    fn new(releases: Arc<LeaseReleases>, id: Option<RequestId>, handles: Vec<Handle>, replayed: bool) -> Self {
-        match &id {
-            Some(id) if replayed => _ = releases.end_claim(id),
-            Some(id) => releases.claim(id),
-            None => {}
-        }
-        Self { handles, id, claimed: id.filter(|_| !replayed), releases }
-    }
-
     fn handed_out(mut self) {
         self.handles.clear();
     }
 
     /// Proposes their release, unless a repeat has got them meanwhile: its client may be working on the messages.
     fn release(&mut self) -> Option<ReplyReceiver> {
-        let handles = std::mem::take(&mut self.handles);
-        let are_own = self.claimed.take().is_none_or(|id| self.releases.end_claim(&id));
-        if are_own { self.releases.release(self.id, handles) } else { None }
+        self.releases.release(self.id, std::mem::take(&mut self.handles))
     }
 }
 

@@ -40,6 +40,7 @@ use crate::raft::SnapshotCounts;
 use crate::raft::consensus::{
     AppliedState, Consensus, LogMetrics, ProposalOutcome, ProposalResult, RaftStatus, ReadRefused, Role,
 };
+use crate::raft::repeated_leases::RepeatedLeases;
 use crate::request::admission::Admission;
 use crate::request::forwarding::follower::ForwardingClient;
 use crate::request::forwarding::leader::{ForwardServer, ForwardedCalls};
@@ -119,7 +120,13 @@ impl Follower {
         });
         let cut_off = watch::Sender::new(false);
         let (tell, lead) = watch::channel(None);
-        let shared = shared(net, config, (stands, lead, cut_off.subscribe()), state.clone());
+        let shared = shared(
+            net,
+            config,
+            (stands, lead, cut_off.subscribe()),
+            state.clone(),
+            leader.handle.first().hints.repeated.clone(),
+        );
         let (stop, stopping) = watch::channel(false);
         let mut tasks = JoinSet::new();
         for task in crate::replica::spawn_tasks(&shared, tell, &stopping) {
@@ -196,6 +203,7 @@ fn shared(
         watch::Receiver<bool>,
     ),
     state: Arc<Behind>,
+    repeated: Arc<RepeatedLeases>,
 ) -> Arc<Shared> {
     let state: Arc<dyn AppliedState> = state;
     let (broken, hints, in_flight) = (Arc::default(), Arc::default(), Arc::default());
@@ -210,8 +218,13 @@ fn shared(
         config.clock.clone(),
         watch::channel(None).1,
     ));
-    let releases =
-        Arc::new(LeaseReleases::new(state.clone(), queue.clone(), Arc::clone(&in_flight), Arc::clone(&broken)));
+    let releases = Arc::new(LeaseReleases::new(
+        state.clone(),
+        queue.clone(),
+        Arc::clone(&in_flight),
+        repeated,
+        Arc::clone(&broken),
+    ));
     let member = |node: u64| Member {
         name: format!("kitchen-{node}"),
         peer_address: address(node),

@@ -262,7 +262,7 @@ async fn a_receive_that_is_refused_for_a_large_message_can_be_retried_with_its_i
 #[tokio::test(start_paused = true)]
 async fn a_follower_releases_a_late_grant_unless_its_client_has_got_it_elsewhere() {
     let (net, leader, follower) = pair(simulated()).await;
-    for (format, is_repeated) in [(11, true), (12, true), (12, false)] {
+    for (format, is_repeated) in [(11, true), (11, false), (12, true), (12, false)] {
         follower.sees_format(format);
         let id = Some(RequestId { session: session(&follower).await, seq: 1, ..RequestId::default() });
         send_small(&leader).await;
@@ -277,6 +277,7 @@ async fn a_follower_releases_a_late_grant_unless_its_client_has_got_it_elsewhere
         net.hold_answers(&address(1), false);
         pass_async(Duration::from_secs(2)).await;
         assert_eq!(ready(&leader).await, u64::from(!is_repeated));
+        leader.handle.receive(lease(None)).await.expect("a receive");
     }
     follower.stop().await;
     leader.stop().await;
