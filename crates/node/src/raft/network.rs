@@ -178,10 +178,12 @@ impl<R: AsyncRuntime> PeerNetwork<R> {
 fn check_answer<R: AsyncRuntime>(
     links: &PeerLinks,
     target: u64,
-    result: &StreamAppendResult<Types<R>>,
+    result: &mut StreamAppendResult<Types<R>>,
     asked: SentRequest,
 ) -> Result<(), Unreachable<Types<R>>> {
-    let credible = (links.known)().check_appended(target, asked.up_to, result);
+    let known = (links.known)();
+    known.disown::<R>(result);
+    let credible = known.check_appended(target, asked.up_to, result);
     credible.map_err(|error| Unreachable::from_string(error.to_string()))?;
     if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
         links.confirmations.confirm(target, asked.term, asked.round);
@@ -302,8 +304,8 @@ impl Answers {
             return None;
         }
         let next = self.receive().await.transpose()?;
-        let result = next.and_then(|(result, asked)| {
-            check_answer(&self.links, self.target, &result, asked)?;
+        let result = next.and_then(|(mut result, asked)| {
+            check_answer(&self.links, self.target, &mut result, asked)?;
             Ok(result)
         });
         self.ended = !matches!(result, Ok(Ok(_)));
@@ -367,8 +369,8 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for PeerNetwork<R> {
         let request = wire::append(self.header(), request);
         let response = self.call(&option, async move |mut client| client.append(request).await).await?;
         self.heard(response.header.as_ref());
-        let result = wire::append_result_from(response).map_err(|error| self.nonsense(&error))?;
-        check_answer(&self.links, self.target, &result, asked).map_err(RPCError::Unreachable)?;
+        let mut result = wire::append_result_from(response).map_err(|error| self.nonsense(&error))?;
+        check_answer(&self.links, self.target, &mut result, asked).map_err(RPCError::Unreachable)?;
         Ok(result.into())
     }
 

@@ -20,6 +20,8 @@ use super::types::{LogId, SnapshotMeta, Types, Vote};
 const TERMS: u64 = 1 << 32;
 /// By how many entries a peer may be ahead: 89 years at 100,000 entries a second.
 const ENTRIES: u64 = 1 << 48;
+/// No node has this id, so a vote for it helps no candidate.
+const NO_NODE: u64 = 0;
 
 /// A peer's message cannot be true.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -153,6 +155,17 @@ impl LocalState {
     /// Checks a vote that a node says it has given.
     pub(crate) fn check_vote(&self, from: u64, vote: &Vote) -> Result<(), Implausible> {
         self.said_by(from).vote(vote)
+    }
+
+    /// Takes this node's name out of a follower's vote, if the node has not stood in that term. A faulty peer can have asked for such a
+    /// vote. Its term still counts: the follower takes no entries until a leader has passed it.
+    pub(crate) fn disown<R: AsyncRuntime>(&self, result: &mut StreamAppendResult<Types<R>>) {
+        if let Err(StreamAppendError::HigherVote(vote)) = result
+            && vote.leader_id.node_id == self.node
+            && vote.leader_id.term > self.term
+        {
+            *vote = Vote::new(vote.leader_id.term, NO_NODE);
+        }
     }
 
     /// Checks the answer to sent entries.

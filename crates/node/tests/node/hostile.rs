@@ -82,6 +82,9 @@ async fn three() -> Cluster {
 /// Checks that all nodes still run, serve, and can start again.
 async fn goes_on(cluster: &mut Cluster) {
     cluster.enqueue("orders", &["after"]).await;
+    for status in cluster.running.values().map(|running| running.status()) {
+        println!("term {}, leader {:?}, last index {:?}", status.term, status.leader, status.last_log_index);
+    }
     cluster.agree().await;
     for (at, running) in &cluster.running {
         assert_eq!(running.status().broken, None, "node {at}");
@@ -134,6 +137,20 @@ async fn nobody_follows_into_the_last_term() {
         let refused = said(line.raft().vote(request).await);
         assert!(refused.contains("expected a term up to"), "{refused}");
     }
+    goes_on(&mut cluster).await;
+}
+
+#[tokio::test]
+async fn a_vote_in_the_leaders_name_does_not_shut_its_follower_out() {
+    let mut cluster = three().await;
+    let (leader, lines) = (cluster.leader().await, lines(&cluster).await);
+    let (id, line) = (lines[leader].to, &lines[(leader + 1) % 3]);
+    let last_log = Some(pb::LogId { leader: self::leader(100, id), index: 100 });
+    let request =
+        pb::VoteRequest { header: line.header(id), vote: vote(101, id, false), last_log, leadership_transfer: true };
+    line.raft().vote(request).await.expect("an answer");
+    until("the forged term", || cluster.running.values().any(|running| running.status().term >= 101)).await;
+    until("that term everywhere", || cluster.running.values().all(|running| running.status().term >= 101)).await;
     goes_on(&mut cluster).await;
 }
 
