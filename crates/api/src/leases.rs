@@ -16,7 +16,7 @@ use http_body::{Frame, SizeHint};
 use ticketrail_core::reply::SingletonLease;
 use ticketrail_node::Handle;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::{Response, Status};
@@ -26,9 +26,6 @@ use crate::stream::Outgoing;
 /// The transport gets this many bytes at a time, one HTTP/2 frame. It asks for the next piece when it has had room for
 /// the last one.
 const PIECE: usize = 16 << 10;
-
-/// Unsent leases wait for a repeat of their request until at most so long before they expire.
-const RELEASE_AHEAD: Duration = Duration::from_secs(1);
 
 /// In the extensions of a request: its answer is sent on in another protocol. [`OnTheWay`] then stays in those of the response.
 #[derive(Debug, Clone, Copy, Default)]
@@ -57,8 +54,8 @@ struct Leases {
 struct Unsent {
     /// Those of messages.
     tokens: Vec<Bytes>,
-    /// Until when they are kept for a repeat of the request.
-    kept_until: Option<Instant>,
+    /// If the request can be repeated: a moment, and what was left of the shortest lease then.
+    repeatable: Option<(Instant, Duration)>,
     singleton: Option<SingletonLease>,
 }
 
@@ -76,7 +73,7 @@ impl OnTheWay {
 
     /// Notes that the request has an id, with which a repeat gets the same leases. The shortest has so much time `left`.
     pub(crate) fn expect_repeat(&self, left: Duration) {
-        self.0.lock().kept_until = Some(self.0.handle.now() + left - RELEASE_AHEAD.min(left / 10));
+        self.0.lock().repeatable = Some((self.0.handle.now(), left));
     }
 
     /// Notes that the client may have all that were added.
@@ -88,6 +85,11 @@ impl OnTheWay {
     /// Adds the lease of a singleton.
     pub(crate) fn add_singleton(&self, lease: SingletonLease) {
         self.0.lock().singleton = Some(lease);
+    }
+
+    /// Whether a lease that was added is sent.
+    pub(crate) fn is_sent(&self, token: &Bytes) -> bool {
+        !self.0.lock().tokens.contains(token)
     }
 
     /// Waits until all leases of messages that were added are sent.
@@ -131,19 +133,10 @@ impl Leases {
 
 impl Drop for Leases {
     fn drop(&mut self) {
-        let Unsent { tokens, kept_until, singleton } = std::mem::take(&mut *self.lock());
-        if kept_until.is_none() {
-            self.handle.give_back(tokens);
-        } else if let Some(until) = kept_until.filter(|_| !tokens.is_empty())
-            && let Ok(runtime) = tokio::runtime::Handle::try_current()
-        {
-            let handle = self.handle.clone();
-            runtime.spawn(async move {
-                // A task that outlived the node would keep its stores open.
-                if timeout_at(until, handle.receives_closed()).await.is_err() {
-                    handle.give_back_unless_repeated(tokens);
-                }
-            });
+        let Unsent { tokens, repeatable, singleton } = std::mem::take(&mut *self.lock());
+        match repeatable {
+            Some((at, left)) => self.handle.keep_for_repeat(tokens, at, left),
+            None => self.handle.give_back(tokens),
         }
         if let Some(lease) = singleton {
             self.handle.give_back_singleton(lease);
@@ -187,6 +180,10 @@ impl http_body::Body for Sending {
             }
         }
         let piece = self.rest.len().min(PIECE);
+        // Leases that are kept for a repeat count as unseen, which is certain only until the last piece.
+        if piece == self.rest.len() && self.leases.0.lock().repeatable.is_some() {
+            self.leases.mark_sent();
+        }
         Poll::Ready(Some(Ok(Frame::data(self.rest.split_to(piece)))))
     }
 

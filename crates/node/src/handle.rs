@@ -24,7 +24,6 @@ use crate::call::{
     AcquireCall, Acquired, Call, CallError, Deliveries, Denied, Done, Freshness, Guard, Observer, Origin, Outcome,
     ReceiveCall, Requester, SeenWorkers, WhenDone,
 };
-use crate::leader::lease_release::Repeats;
 use crate::membership::{ChangeError, MemberChange};
 use crate::peer::members::ClusterView;
 use crate::raft::singleton_watch::SingletonWatch;
@@ -248,23 +247,20 @@ impl Handle {
 
     /// Releases deliveries that did not reach their receiver, by their tokens. No failure is counted.
     pub fn give_back(&self, tokens: impl IntoIterator<Item = Bytes>) {
-        self.release(tokens, Repeats::Over);
-    }
-
-    /// The same for a receive with a request id. The leases that a repeat has got stay.
-    pub fn give_back_unless_repeated(&self, tokens: impl IntoIterator<Item = Bytes>) {
-        self.release(tokens, Repeats::Possible);
-    }
-
-    /// Ends when this node closes its receives, because it shuts down.
-    pub async fn receives_closed(&self) {
-        self.first().forwarding.drained().await;
-    }
-
-    fn release(&self, tokens: impl IntoIterator<Item = Bytes>, repeats: Repeats) {
         for token in tokens {
             if let Some(shared) = LeaseToken::from_bytes(&token).ok().and_then(|token| self.groups.get(token.group)) {
-                shared.releases.give_back([token], repeats);
+                shared.releases.give_back([token]);
+            }
+        }
+    }
+
+    /// Keeps the leases of a reply that has certainly not arrived for a repeat of its request, and releases them just before they expire.
+    /// They had so much time `left` `at` some moment. Before entry format 12, they are left to expire.
+    pub fn keep_for_repeat(&self, tokens: impl IntoIterator<Item = Bytes>, at: tokio::time::Instant, left: Duration) {
+        for token in tokens {
+            let group = LeaseToken::from_bytes(&token).ok().and_then(|token| self.groups.get(token.group));
+            if let Some(shared) = group.filter(|shared| shared.releases.has_node_releases()) {
+                shared.releases.keep_for_repeat(&token, at, left);
             }
         }
     }

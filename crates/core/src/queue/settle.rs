@@ -103,7 +103,7 @@ pub struct Release {
     /// have asked another node, and be working on the message.
     #[prost(bool, tag = "1")]
     pub unless_repeated: bool,
-    /// Whether the reply with the lease never left the leader. Then it was no attempt of a saga's step.
+    /// Whether the reply with the lease has certainly not reached a worker. Then it was no attempt of a saga's step.
     #[prost(bool, tag = "2")]
     pub unseen: bool,
 }

@@ -1,8 +1,10 @@
 //! Releases messages that were leased to a receiver which has disconnected. They are ready again at once, and no failure is
 //! counted. Singletons are released in the same way.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -10,15 +12,19 @@ use ticketrail_core::command::{Commit, Release, ReleaseSingleton, Settle, Verdic
 use ticketrail_core::reply::{Handle, SingletonLease};
 use ticketrail_core::{Command, Feature, RequestId, limits};
 use tokio::sync::Notify;
+use tokio::time::timeout_at;
 
 use crate::leader::in_flight::InFlight;
 use crate::leader::proposal_queue::{PendingRequest, ProposalQueue, ReplyReceiver};
 use crate::raft::consensus::AppliedState;
 use crate::raft::repeated_leases::RepeatedLeases;
 use crate::system::broken::Broken;
+use crate::system::clock::{Instant, monotonic};
 
 /// Tokens, and singletons, that may wait to be released through the leader. Leases beyond that are left to expire.
 const WAITING: usize = 100_000;
+/// Leases that are kept for a repeat are released at most so long before they expire.
+const RELEASE_AHEAD: Duration = Duration::from_secs(1);
 
 /// Whether another attempt of a receive may deliver the leases that this one could not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +51,8 @@ pub(crate) struct LeaseReleases {
     repeated: Arc<RepeatedLeases>,
     /// Tokens of leases that another node granted. They are released through the leader.
     tokens: Mutex<Vec<(Bytes, Release)>>,
+    /// Tokens that wait for a repeat, each until some time. `None`: this node shuts down.
+    kept: Mutex<Option<BTreeSet<(Instant, Bytes)>>>,
     singletons: Mutex<Vec<ReleaseSingleton>>,
     given: Notify,
     /// Whether the command that [`next`](Self::next) returned last is still in progress.
@@ -67,6 +75,7 @@ impl LeaseReleases {
             broken,
             repeated,
             tokens,
+            kept: Mutex::new(Some(BTreeSet::new())),
             singletons,
             given: Notify::new(),
             is_returning: AtomicBool::new(false),
@@ -103,9 +112,49 @@ impl LeaseReleases {
             .collect()
     }
 
-    /// Queues leases of another node to be released soon.
-    pub(crate) fn give_back(&self, tokens: impl IntoIterator<Item = Bytes>, repeats: Repeats) {
-        let release = Release { unless_repeated: repeats == Repeats::Possible, unseen: false };
+    /// Queues leases to be released soon. Their receiver may have seen them.
+    pub(crate) fn give_back(&self, tokens: impl IntoIterator<Item = Bytes>) {
+        self.push(tokens, Release::default());
+    }
+
+    /// The same for a reply that has certainly not arrived.
+    pub(crate) fn give_back_unseen(&self, tokens: impl IntoIterator<Item = Bytes>, repeats: Repeats) {
+        self.push(tokens, Release { unless_repeated: repeats == Repeats::Possible, unseen: true });
+    }
+
+    /// Keeps a lease of such a reply for a repeat, until just before it expires. It had so much time `left` `at` some moment.
+    pub(crate) fn keep_for_repeat(&self, token: &[u8], at: Instant, left: Duration) {
+        let token = Bytes::copy_from_slice(token);
+        match &mut *self.kept.lock() {
+            Some(kept) if kept.len() < WAITING => _ = kept.insert((at + left - RELEASE_AHEAD.min(left / 10), token)),
+            Some(_) | None => self.give_back_unseen([token], Repeats::Possible),
+        }
+        self.given.notify_one();
+    }
+
+    /// Releases the leases that are kept, because this node shuts down.
+    pub(crate) fn stop_keeping(&self) {
+        let kept = self.kept.lock().take();
+        self.give_back_unseen(kept.into_iter().flatten().map(|(_, token)| token), Repeats::Possible);
+    }
+
+    /// Waits until leases are handed in, or until some have been kept long enough.
+    async fn changed(&self) {
+        let first = self.kept.lock().as_ref().and_then(|kept| kept.first().map(|(until, _)| *until));
+        let Some(first) = first else { return self.given.notified().await };
+        // Either is a reason to look again.
+        let _ = timeout_at(first, self.given.notified()).await;
+    }
+
+    fn give_back_due(&self) {
+        if let Some(kept) = &mut *self.kept.lock() {
+            while kept.first().is_some_and(|(until, _)| *until <= monotonic()) {
+                self.give_back_unseen(kept.pop_first().map(|(_, token)| token), Repeats::Possible);
+            }
+        }
+    }
+
+    fn push(&self, tokens: impl IntoIterator<Item = Bytes>, release: Release) {
         let mut waiting = self.tokens.lock();
         let room = WAITING.saturating_sub(waiting.len());
         waiting.extend(tokens.into_iter().take(room).map(|token| (token, release)));
@@ -133,10 +182,11 @@ impl LeaseReleases {
     }
 
     /// The next leases to release through the leader, as one command. Waits until there are some. `catch_up` waits until this node has
-    /// applied all that is committed.
-    pub(crate) async fn next<F: Future>(&self, catch_up: impl Fn() -> F) -> Command {
+    /// applied all that is committed, and says whether it has.
+    pub(crate) async fn next<F: Future<Output = bool>>(&self, catch_up: impl Fn() -> F) -> Command {
         loop {
             self.is_returning.store(true, Ordering::SeqCst);
+            self.give_back_due();
             if let Some(release) = self.singletons.lock().pop() {
                 tracing::debug!(epoch = release.epoch, "has the singleton of a caller that has gone released");
                 return Command::ReleaseSingleton(release);
@@ -148,11 +198,13 @@ impl LeaseReleases {
             };
             if !tokens.is_empty() {
                 let is_checked_by_apply = self.has_node_releases();
-                if !is_checked_by_apply && tokens.iter().any(|(_, release)| release.unless_repeated) {
-                    catch_up().await;
+                let is_behind = !is_checked_by_apply
+                    && tokens.iter().any(|(_, release)| release.unless_repeated)
+                    && !catch_up().await;
+                tokens.retain(|(token, release)| !(release.unless_repeated && (is_behind || self.repeated.has(token))));
+                if !is_checked_by_apply {
+                    tokens.iter_mut().for_each(|(_, release)| *release = Release::default());
                 }
-                tokens.retain(|(token, release)| !(release.unless_repeated && self.repeated.has(token)));
-                tokens.iter_mut().for_each(|(_, release)| release.unless_repeated &= is_checked_by_apply);
                 if tokens.is_empty() {
                     continue;
                 }
@@ -160,7 +212,7 @@ impl LeaseReleases {
                 return commit(tokens);
             }
             self.is_returning.store(false, Ordering::SeqCst);
-            self.given.notified().await;
+            self.changed().await;
         }
     }
 

@@ -103,6 +103,7 @@ impl Shared {
 
     /// Ends the receives that wait with `Draining`, and refuses later ones. A receive that is in the log still gets its messages.
     pub(crate) fn close_receives(&self) {
+        self.releases.stop_keeping();
         self.waiting_receives.close(&Unavailable::Draining);
         self.forwarding.drain();
         self.hints.watches.close();

@@ -119,7 +119,7 @@ pub(in crate::kubemq) async fn serve(
         _receiving: receiving,
         _presence: presence,
     };
-    let outgoing: Outgoing<EventReceive> = Box::pin(unfold(listening, Listening::next));
+    let outgoing: Outgoing<EventReceive> = leases.one_per_frame(Box::pin(unfold(listening, Listening::next)));
     let mut response = leases.leave_with(Response::new(outgoing));
     response.extensions_mut().insert(outbox);
     Ok(response)
@@ -236,6 +236,13 @@ impl Listening {
 impl Drop for Listening {
     fn drop(&mut self) {
         self.work.give_back(self.ready.iter().map(|(taken, _)| taken));
+        let sent: Vec<_> = self.given.drain(..).filter(|lease| self.leases.is_sent(&lease.token)).collect();
+        if !sent.is_empty()
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            let work = self.work.clone();
+            runtime.spawn(async move { work.settle_for_client(&sent, &How::Ack).await });
+        }
     }
 }
 

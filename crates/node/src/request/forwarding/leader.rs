@@ -27,7 +27,6 @@ use super::room::FollowerRoom;
 use super::{sign_of_life, wire};
 use crate::call::room::{ROOM_GRACE, Room};
 use crate::call::{CallError, Done, ReceiveCall};
-use crate::leader::lease_release::Repeats;
 use crate::membership::ForwardReplies;
 use crate::peer::connections::MESSAGE_BYTES;
 use crate::raft::consensus::Role;
@@ -330,7 +329,7 @@ async fn poll_for(shared: Arc<Shared>, poll: pb::Poll, room: Room) -> Outcome {
     let outcome = wire::of_deliveries(receive_for(&shared, poll, room).await);
     let size = outcome.encoded_len();
     if size + ENVELOPE > MESSAGE_BYTES {
-        shared.releases.give_back(wire::tokens(outcome), Repeats::Over);
+        shared.releases.give_back(wire::tokens(outcome));
         let reason = format!("expected messages of at most {MESSAGE_BYTES} bytes together, but got {size}");
         return wire::of_deliveries(Attempt::Rejected(invalid("max_bytes", reason)));
     }

@@ -172,9 +172,14 @@ pub(super) fn to_read_point(node: u64, outcome: Outcome) -> Attempt<ReadPoint> {
 /// The tokens of the leases that an outcome grants.
 pub(super) fn tokens(outcome: Outcome) -> Vec<Bytes> {
     match outcome {
-        Outcome::Polled(polled) => polled.messages.into_iter().map(|message| message.token).collect(),
+        Outcome::Polled(polled) => polled.messages.into_iter().map(|message| token_of(&message.token)).collect(),
         Outcome::Replied(_) | Outcome::Workers(_) | Outcome::ReadAt(_) | Outcome::Refused(_) => Vec::new(),
     }
+}
+
+/// A copy of a token. One that shared its buffer with the bodies would keep them in memory.
+pub(super) fn token_of(token: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(token)
 }
 
 fn to_refusal<T>(pb::Refused { why, .. }: pb::Refused) -> Attempt<T> {
@@ -233,7 +238,7 @@ fn to_delivery(message: pb::PolledMessage) -> Result<Delivery, String> {
         queue: QueueRef { namespace: message.namespace, name: message.queue },
         content: Content::decode(message.content).map_err(|error| error.to_string())?,
         enqueued_at: Timestamp(message.enqueued_at_ms),
-        token: message.token,
+        token: token_of(&message.token),
         remaining_ms: message.lease_remaining_ms,
         receive_count: message.receive_count,
         failures: message.failures,

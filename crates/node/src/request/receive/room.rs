@@ -149,7 +149,7 @@ impl Shared {
             (NoRoom::Leased(_), Some(_)) => (receiving.repeat, receiving.arrival) = (true, None),
             // Only this node could repeat the request.
             (NoRoom::Leased(tokens), None) => {
-                self.releases.give_back(tokens, Repeats::Over);
+                self.releases.give_back_unseen(tokens, Repeats::Over);
                 receiving.start_over();
             }
         }

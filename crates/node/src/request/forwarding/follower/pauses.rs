@@ -81,8 +81,7 @@ fn past_pause(outcome: &Outcome, room: &Room) -> Option<NoRoom> {
     if messages.first()?.token.is_empty() || room.fits(messages.iter().map(pb::PolledMessage::encoded_len).sum()) {
         return None;
     }
-    // A token that shared its buffer with the bodies would keep them in memory.
-    Some(NoRoom::Leased(messages.iter().map(|message| message.token.to_vec().into()).collect()))
+    Some(NoRoom::Leased(messages.iter().map(|message| wire::token_of(&message.token)).collect()))
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use ticketrail_proto::raft::{self as pb, forward_reply::Outcome, forward_request::What};
@@ -12,7 +13,7 @@ use super::{ForwardLimits, Room};
 use crate::leader::lease_release::{LeaseReleases, Repeats};
 use crate::request::attempt::Attempt;
 use crate::request::forwarding::wire;
-use crate::system::clock::Instant;
+use crate::system::clock::{Instant, monotonic};
 
 /// A stream to a leader.
 pub(super) struct LeaderStream {
@@ -250,9 +251,20 @@ fn give_back(releases: &LeaseReleases, unread: Outcome, repeats: Repeats) {
     let tokens = match (unread, repeats) {
         // These were kept for a repeat.
         (Outcome::Refused(pb::Refused { no_room: Some(kept), .. }), Repeats::Over) => kept.tokens,
+        // In an older format, a release could overtake the repeat. The answer may have been on its way for a while.
+        (Outcome::Polled(polled), Repeats::Possible) if !releases.has_node_releases() => {
+            for message in polled.messages.iter().filter(|message| !message.token.is_empty()) {
+                releases.keep_for_repeat(
+                    &message.token,
+                    monotonic(),
+                    Duration::from_millis(message.lease_remaining_ms / 2),
+                );
+            }
+            return;
+        }
         (unread, _) => wire::tokens(unread),
     };
-    releases.give_back(tokens, repeats);
+    releases.give_back_unseen(tokens, repeats);
 }
 
 pub(super) fn attempt(told: Result<CallAnswer, oneshot::error::RecvError>) -> Attempt<Outcome> {

@@ -262,22 +262,28 @@ async fn a_receive_that_is_refused_for_a_large_message_can_be_retried_with_its_i
 #[tokio::test(start_paused = true)]
 async fn a_follower_releases_a_late_grant_unless_its_client_has_got_it_elsewhere() {
     let (net, leader, follower) = pair(simulated()).await;
-    for (format, is_repeated) in [(11, true), (11, false), (12, true), (12, false)] {
+    for (format, is_repeated) in [(11, false), (12, true), (12, false), (11, true)] {
         follower.sees_format(format);
         let id = Some(RequestId { session: session(&follower).await, seq: 1, ..RequestId::default() });
         send_small(&leader).await;
         net.hold_answers(&address(1), true);
-        let first = start(&follower.handle, &TestRoom::with(usize::MAX), lease(id));
+        let mut call = lease(id);
+        call.receive.lease_ms = 60_000;
+        let first = start(&follower.handle, &TestRoom::with(usize::MAX), call.clone());
         until("a lease", || leased(&leader) == enqueued(&leader)).await;
         first.abort();
         if is_repeated {
-            let repeat = ReceiveCall { repeat: true, ..lease(id) };
+            let repeat = ReceiveCall { repeat: true, ..call };
             assert_eq!(counts(start(&leader.handle, &TestRoom::with(usize::MAX), repeat)).await, [(1, 0)]);
         }
         net.hold_answers(&address(1), false);
         pass_async(Duration::from_secs(2)).await;
-        assert_eq!(ready(&leader).await, u64::from(!is_repeated));
-        leader.handle.receive(lease(None)).await.expect("a receive");
+        if format == 11 {
+            assert_eq!(ready(&leader).await, 0);
+            pass_async(Duration::from_secs(30)).await;
+        }
+        let again = counts(start(&leader.handle, &TestRoom::with(usize::MAX), lease(None))).await;
+        assert_eq!(again, if is_repeated { vec![] } else { vec![(2, 0)] });
     }
     follower.stop().await;
     leader.stop().await;
@@ -318,6 +324,21 @@ async fn a_receive_without_room_finds_and_releases_its_leases_after_a_crash_of_t
     assert_eq!((leasing.is_finished(), ready(&leader).await), (false, 1));
     *room.0.lock() = usize::MAX;
     assert_eq!(counts(leasing).await, [(2, 0)]);
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_releases_the_leases_that_wait_for_a_repeat() {
+    let (_net, leader, follower) = pair(simulated()).await;
+    send_small(&leader).await;
+    let tokens =
+        follower.handle.receive(lease(None)).await.expect("a delivery").deliveries.into_iter().map(|one| one.token);
+    follower.handle.keep_for_repeat(tokens, follower.handle.now(), Duration::from_secs(600));
+    pass_async(Duration::from_secs(20)).await;
+    assert_eq!(leased(&leader), 1);
+    follower.drain();
+    until("a release", || leased(&leader) == 0).await;
     follower.stop().await;
     leader.stop().await;
 }
