@@ -255,11 +255,10 @@ impl Handle {
     }
 
     /// Keeps the leases of a reply that has certainly not arrived for a repeat of its request, and releases them just before they expire.
-    /// They had so much time `left` `at` some moment. Before entry format 12, they are left to expire.
+    /// They had so much time `left` `at` some moment.
     pub fn keep_for_repeat(&self, tokens: impl IntoIterator<Item = Bytes>, at: tokio::time::Instant, left: Duration) {
         for token in tokens {
-            let group = LeaseToken::from_bytes(&token).ok().and_then(|token| self.groups.get(token.group));
-            if let Some(shared) = group.filter(|shared| shared.releases.has_node_releases()) {
+            if let Some(shared) = LeaseToken::from_bytes(&token).ok().and_then(|token| self.groups.get(token.group)) {
                 shared.releases.keep_for_repeat(&token, at, left);
             }
         }
