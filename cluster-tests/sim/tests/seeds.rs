@@ -26,7 +26,7 @@ fn thirty_seeds_break_nothing() {
 /// The archive through faults, a promotion, and the orders after it. Each bug of these is caught by such a seed.
 #[test]
 fn the_loss_of_a_region_breaks_nothing() {
-    let told = sim(&["--region", "--seeds", "6", "--no-regressions"]);
+    let told = sim(&["--region", "--seeds", "10", "--no-regressions"]);
     for met in [
         "gaps",
         "digests compared",
