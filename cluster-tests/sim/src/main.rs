@@ -1,8 +1,8 @@
 //! `sim`: runs one seed in this process, or many seeds in their own processes.
 
 use std::process::ExitCode;
-use std::sync::mpsc::sync_channel;
-use std::time::Duration;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
+use std::time::{Duration, Instant};
 
 use ticketrail_sim::args::{Args, USAGE};
 use ticketrail_sim::fleet::{self, STUCK, VIOLATED};
@@ -13,7 +13,7 @@ use ticketrail_sim::report;
 use ticketrail_sim::run::run;
 use ticketrail_sim::trace::Trace;
 
-/// The timeout for a run, in real time. If it takes longer, a step never ends.
+/// The timeout for a run, in real time without its waits for a core. If it takes longer, a step never ends.
 const LONGEST: Duration = Duration::from_secs(300);
 
 fn main() -> ExitCode {
@@ -41,6 +41,23 @@ fn main() -> ExitCode {
     })
 }
 
+/// Waits until a run is `over`, but for no more than [`LONGEST`]. Returns whether that time has passed.
+fn is_overdue(over: &Receiver<()>) -> bool {
+    let begun = Instant::now();
+    while let Some(left) = (LONGEST + waited_for_core()).checked_sub(begun.elapsed()) {
+        if over.recv_timeout(left) != Err(RecvTimeoutError::Timeout) {
+            return false;
+        }
+    }
+    true
+}
+
+/// How long the main thread has waited for a core, if the system tells. At the lowest priority, that can be nearly all the time.
+fn waited_for_core() -> Duration {
+    let counts = std::fs::read_to_string("/proc/self/schedstat").unwrap_or_default();
+    Duration::from_nanos(counts.split(' ').nth(1).and_then(|nanos| nanos.parse().ok()).unwrap_or(0))
+}
+
 /// Runs one seed.
 fn one(seed: u64, args: &Args) -> Result<ExitCode, String> {
     if let Some(filter) = &args.log {
@@ -55,7 +72,7 @@ fn one(seed: u64, args: &Args) -> Result<ExitCode, String> {
     // A step that never ends is a bug too.
     let (over, watched) = sync_channel::<()>(1);
     std::thread::spawn(move || {
-        if watched.recv_timeout(LONGEST) == Err(std::sync::mpsc::RecvTimeoutError::Timeout) {
+        if is_overdue(&watched) {
             eprintln!("expected seed {seed} to be over within {LONGEST:?}, but one of its steps does not end");
             std::process::exit(i32::from(STUCK));
         }
