@@ -140,7 +140,7 @@ impl Apart {
         if commit.atomic || !commit.settle.iter().all(is_release) {
             return None;
         }
-        let is_plain = self.plain_parts(view, commit, result);
+        let is_plain: Vec<bool> = commit.settle.iter().map(|settle| !self.have_settle(view, settle)).collect();
         if !(is_plain.contains(&true) && is_plain.contains(&false)) {
             return None;
         }
@@ -150,27 +150,6 @@ impl Apart {
             retain(&mut committed.settled, &is_plain);
         }
         Some((Command::Commit(commit), result))
-    }
-
-    /// Which settlements the model can follow. It does not know which leases a repeat has got, so it leaves out a release that may
-    /// have been refused for that.
-    fn plain_parts(&self, view: &MemView, commit: &Commit, result: &Result<Reply, Rejection>) -> Vec<bool> {
-        let settled = match result {
-            Ok(Reply { answered: Some(Answered::Committed(committed)), .. }) => &committed.settled[..],
-            Ok(_) | Err(_) => &[],
-        };
-        let is_plain = |(number, settle): (usize, &Settle)| {
-            let is_refused =
-                settled.get(number).is_some_and(|it| matches!(it.outcome, Some(SettleOutcome::Rejected(_))));
-            !(self.have_settle(view, settle) || (is_refused && spares_repeated(settle)))
-        };
-        commit.settle.iter().enumerate().map(is_plain).collect()
-    }
-
-    /// Whether a command is a node's release, of which the model can follow no part.
-    pub(crate) fn have_releases(&self, view: &MemView, command: &Command, result: &Result<Reply, Rejection>) -> bool {
-        let Command::Commit(commit) = command else { return false };
-        commit.settle.iter().any(spares_repeated) && !self.plain_parts(view, commit, result).contains(&true)
     }
 
     fn have_commit(&self, view: &MemView, commit: &Commit) -> anyhow::Result<bool> {
@@ -262,10 +241,6 @@ pub(crate) fn timer_of_a_queue(key: &[u8]) -> Option<(u64, u8, u64, u8, u64)> {
     let (lane, sequence) = rest.split_first()?;
     let sequence = u64::from_be_bytes(sequence.try_into().ok()?);
     Some((u64::from_be_bytes(*due), *kind, u64::from_be_bytes(*queue), *lane, sequence))
-}
-
-fn spares_repeated(settle: &Settle) -> bool {
-    matches!(settle.verdict, Some(Verdict::Release(release)) if release.unless_repeated)
 }
 
 /// Keeps the parts that are marked.

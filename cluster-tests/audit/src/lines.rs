@@ -89,7 +89,7 @@ impl Lines {
         let Some(command) = &request.command else { bail!("expected a command in each request, but one has none") };
         let plain = self.apart.plain_releases(step.view, command, result);
         let (command, result) = plain.as_ref().map_or((command, result), |(command, result)| (command, result));
-        let is_apart = self.apart.have_releases(step.view, command, result) || self.apart.have(step.view, command)?;
+        let is_apart = self.apart.have(step.view, command)?;
         let told = if is_apart { format::Command::Apart } else { words::command(command)? };
         let reply = match result {
             Ok(reply) => reply,

@@ -38,14 +38,12 @@ pub fn command(command: &Command) -> anyhow::Result<format::Command> {
             atomic: commit.atomic,
             auto: commit.auto_create,
         },
-        Command::Receive(receive) if receive.max_first_bytes != 0 => {
-            bail!("expected no receive of a client without room: the model of histories does not know them")
-        }
         Command::Receive(receive) => format::Command::Receive {
             q: queue(receive.queues.first()),
             then: receive.queues.iter().skip(1).map(|q| queue(Some(q))).collect(),
             max: receive.max,
             bytes: receive.max_bytes,
+            first: receive.max_first_bytes,
             lease: receive.lease_ms,
             auto: receive.auto_ack,
         },
@@ -225,6 +223,9 @@ fn settle(settle: &command::Settle) -> anyhow::Result<Settle> {
         Some(Verdict::Ack(_)) => format::Verdict::Ack,
         Some(Verdict::Retry(retry)) => format::Verdict::Retry { d: retry.delay_ms },
         Some(Verdict::Reject(_) | Verdict::NoEffect(_)) => format::Verdict::Reject,
+        Some(Verdict::Release(release)) if release.unless_repeated => {
+            format::Verdict::Undelivered { waits: release.awaits_repeat }
+        }
         // A settlement without a verdict is refused, so this value does not matter.
         Some(Verdict::Release(_)) | None => format::Verdict::Release,
         Some(Verdict::Extend(extend)) => format::Verdict::Extend { lease: extend.lease_ms },

@@ -507,7 +507,7 @@ fn command(call: &Call) -> Command {
             Command::Commit { s: Vec::new(), c: Vec::new(), t: Vec::new(), e, atomic: all, auto: true }
         }
         Call::Receive { q, then, max, wait: _, lease, auto } => {
-            Command::Receive { q, then, max, bytes: 0, lease, auto }
+            Command::Receive { q, then, max, bytes: 0, first: 0, lease, auto }
         }
         Call::Settle { s } => {
             Command::Commit { s, c: Vec::new(), t: Vec::new(), e: Vec::new(), atomic: false, auto: false }

@@ -322,9 +322,9 @@ impl Model {
             }
             Command::Publish { e } => self.publish(e, told),
             Command::Topic => Ok(Applied::Topic),
-            Command::Receive { q, then, max, bytes, lease, auto } => {
+            Command::Receive { q, then, max, bytes, first, lease, auto } => {
                 let names: Vec<&QueueName> = std::iter::once(q).chain(then).collect();
-                let asked = receive::Options { max: *max, bytes: *bytes, lease: *lease, auto: *auto };
+                let asked = receive::Options { max: *max, bytes: *bytes, first: *first, lease: *lease, auto: *auto };
                 self.receive(&names, asked, told, pick)
             }
             Command::Expire { l } => self.expire(l, told, pick),

@@ -317,7 +317,7 @@ pub(crate) fn settlement(part: &Part) -> v1::Settlement {
         Verdict::Ack => Wire::Ack(v1::Ack { output: part.output.clone() }),
         Verdict::Retry { d } => Wire::Retry(retry(d)),
         Verdict::Reject => Wire::Reject(reject()),
-        Verdict::Release => Wire::Release(v1::Release::default()),
+        Verdict::Release | Verdict::Undelivered { .. } => Wire::Release(v1::Release::default()),
         Verdict::Extend { lease } => Wire::Extend(v1::Extend { lease: Some(duration(Duration::from_millis(lease))) }),
     };
     v1::Settlement { lease_token: part.token.clone(), verdict: Some(verdict) }

@@ -9,14 +9,12 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use ticketrail_core::reply::SingletonLease;
 use ticketrail_node::Handle;
 use tokio::sync::Notify;
-use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::{Response, Status};
@@ -54,8 +52,8 @@ struct Leases {
 struct Unsent {
     /// Those of messages.
     tokens: Vec<Bytes>,
-    /// If the request can be repeated: a moment, and what was left of the shortest lease then.
-    repeatable: Option<(Instant, Duration)>,
+    /// Whether the request can be repeated.
+    is_repeatable: bool,
     singleton: Option<SingletonLease>,
 }
 
@@ -71,9 +69,9 @@ impl OnTheWay {
         self.0.lock().tokens.extend(tokens.into_iter().filter(|token| !token.is_empty()));
     }
 
-    /// Notes that the request has an id, with which a repeat gets the same leases. The shortest has so much time `left`.
-    pub(crate) fn expect_repeat(&self, left: Duration) {
-        self.0.lock().repeatable = Some((self.0.handle.now(), left));
+    /// Notes that the request has an id, with which a repeat gets the same leases.
+    pub(crate) fn expect_repeat(&self) {
+        self.0.lock().is_repeatable = true;
     }
 
     /// Notes that the client may have all that were added.
@@ -133,10 +131,11 @@ impl Leases {
 
 impl Drop for Leases {
     fn drop(&mut self) {
-        let Unsent { tokens, repeatable, singleton } = std::mem::take(&mut *self.lock());
-        match repeatable {
-            Some((at, left)) => self.handle.keep_for_repeat(tokens, at, left),
-            None => self.handle.give_back(tokens),
+        let Unsent { tokens, is_repeatable, singleton } = std::mem::take(&mut *self.lock());
+        if is_repeatable {
+            self.handle.keep_for_repeat(tokens);
+        } else {
+            self.handle.give_back(tokens);
         }
         if let Some(lease) = singleton {
             self.handle.give_back_singleton(lease);
@@ -181,7 +180,7 @@ impl http_body::Body for Sending {
         }
         let piece = self.rest.len().min(PIECE);
         // Leases that are kept for a repeat count as unseen, which is certain only until the last piece.
-        if piece == self.rest.len() && self.leases.0.lock().repeatable.is_some() {
+        if piece == self.rest.len() && self.leases.0.lock().is_repeatable {
             self.leases.mark_sent();
         }
         Poll::Ready(Some(Ok(Frame::data(self.rest.split_to(piece)))))

@@ -248,7 +248,6 @@ impl QueueService for QueueApi {
         if poll.is_refused(&deliveries) {
             return Err(Refusal::too_many_receives().into());
         }
-        let left_ms = deliveries.iter().map(|delivery| delivery.remaining_ms).min().unwrap_or(0);
         let skipped = self.handle.skipped();
         let response = v1::ReceiveResponse {
             deliveries: deliveries.into_iter().map(|delivery| message::delivery(delivery, skipped)).collect(),
@@ -259,7 +258,7 @@ impl QueueService for QueueApi {
         let (held, leases) = (share.hold_anyway(response.encoded_len()), OnTheWay::new(self.handle.clone()));
         leases.add(response.deliveries.iter().map(|delivery| delivery.lease_token.clone()));
         if has_id {
-            leases.expect_repeat(Duration::from_millis(left_ms));
+            leases.expect_repeat();
         }
         Ok(leases.leave_with(held.with(response)))
     }

@@ -24,6 +24,10 @@ impl ReplyRoom for ClientRoom {
         self.share.fits(bytes)
     }
 
+    fn has_reserve(&self) -> bool {
+        self.share.has_reserve()
+    }
+
     fn patience(&self) -> Duration {
         self.patience
     }

@@ -167,7 +167,7 @@ features! {
     Lockers = 12,
     /// Dedup ids share their timers, and an ack within the window leaves the id's record as it is.
     LightDedupIds = 12,
-    /// A lease records that a repeated receive has got it, and a release can spare such a lease, or say that no worker has seen it.
+    /// A lease counts the replies that carry it, and those that have not arrived. One that no worker has seen costs no attempt.
     NodeReleases = 12,
     /// A receive can limit the size of its first message.
     SmallReceives = 12,

@@ -1,8 +1,8 @@
 //! What a node needs for a client that cannot take its reply.
 
 use ticketrail_core::command::{
-    Command, Commit, Content, Enqueue, Failure, QueueSettings, Receive, Release, SagaChange, SagaDefinition, SagaStep,
-    SagaVerb, StartSaga, UseFormat, Verdict,
+    Command, Commit, Content, Enqueue, Expire, ExpiredLease, Failure, QueueSettings, Receive, Release, SagaChange,
+    SagaDefinition, SagaStep, SagaVerb, StartSaga, UseFormat, Verdict,
 };
 use ticketrail_core::query::{Delivery, SagaPhase};
 use ticketrail_core::reply::{Answered, SettleOutcome};
@@ -28,9 +28,40 @@ fn receive_with_id(shop: &mut Shop, token_low: u64) -> Option<Delivery> {
 
 fn releases(shop: &mut Shop, delivery: &Delivery, unless_repeated: bool) -> bool {
     matches!(
-        shop.settles(delivery, Verdict::Release(Release { unless_repeated, unseen: false })),
+        shop.settles(delivery, Verdict::Release(Release { unless_repeated, ..Release::default() })),
         SettleOutcome::Readied(_)
     )
+}
+
+/// Ends all leases, and waits for the backoff.
+fn expire(shop: &mut Shop) {
+    let Answer::Leases(leases) = shop.ask(&Query::Leases { after: None, limit: 9 }) else { panic!("expected leases") };
+    let leases = leases.iter().map(|it| ExpiredLease {
+        queue: it.queue.0,
+        sequence: it.sequence,
+        granted_index: it.granted_index,
+    });
+    shop.waits(61_000);
+    shop.does(Command::Expire(Expire { leases: leases.collect() }));
+    shop.waits(20_000);
+}
+
+#[test]
+fn an_expiry_is_a_failure_only_if_some_reply_with_the_lease_may_have_arrived() {
+    let cut = Release { unless_repeated: true, unseen: true, awaits_repeat: true };
+    for arrivals in [&[false][..], &[true], &[false, false], &[false, true], &[true, false], &[false, true, false]] {
+        let shop = &mut Shop::empty();
+        send(shop, "orders", &[1]);
+        for has_arrived in arrivals {
+            let lease = receive_with_id(shop, 1).expect("the same lease");
+            if !has_arrived {
+                shop.settles(&lease, Verdict::Release(cut));
+            }
+        }
+        expire(shop);
+        let again = receive_with_id(shop, 2).expect("a new lease");
+        assert_eq!((again.receive_count, again.failures), (2, arrivals.contains(&true).into()), "{arrivals:?}");
+    }
 }
 
 #[test]
@@ -51,7 +82,7 @@ fn a_rejected_pivot_is_in_doubt_only_if_a_worker_may_have_seen_an_earlier_lease(
     let compensates = |unseen: [bool; 2], is_repeated: bool| {
         let shop = &mut Shop::empty();
         let steps = vec![SagaStep { queue: "orders".into(), pivot: true, ..step("pay") }];
-        shop.puts(SagaDefinition { name: "order".into(), deadline_ms: 60_000, steps, ..SagaDefinition::default() })
+        shop.puts(SagaDefinition { name: "order".into(), deadline_ms: 3_600_000, steps, ..SagaDefinition::default() })
             .expect("a definition");
         let saga = vec![SagaChange { saga: Some(key("o-1")), verb: Some(SagaVerb::Start(StartSaga::default())) }];
         shop.does(Command::Commit(Commit { saga, atomic: true, ..Commit::default() }));
@@ -60,7 +91,8 @@ fn a_rejected_pivot_is_in_doubt_only_if_a_worker_may_have_seen_an_earlier_lease(
             if is_repeated {
                 receive_with_id(shop, id);
             }
-            shop.settles(&lease, Verdict::Release(Release { unless_repeated: false, unseen }));
+            shop.settles(&lease, Verdict::Release(Release { unless_repeated: unseen, unseen, awaits_repeat: id == 2 }));
+            expire(shop);
         }
         let last = receive_with_id(shop, 3).expect("a lease");
         shop.settles(&last, Verdict::Reject(Failure::default()));

@@ -254,12 +254,12 @@ impl Handle {
         }
     }
 
-    /// Keeps the leases of a reply that has certainly not arrived for a repeat of its request, and releases them just before they expire.
-    /// They had so much time `left` `at` some moment.
-    pub fn keep_for_repeat(&self, tokens: impl IntoIterator<Item = Bytes>, at: tokio::time::Instant, left: Duration) {
+    /// Keeps the leases of a reply that has certainly not arrived for a repeat of its request. If no reply with them arrives, their expiry
+    /// counts no failure. Call it at most once for each reply.
+    pub fn keep_for_repeat(&self, tokens: impl IntoIterator<Item = Bytes>) {
         for token in tokens {
             if let Some(shared) = LeaseToken::from_bytes(&token).ok().and_then(|token| self.groups.get(token.group)) {
-                shared.releases.keep_for_repeat(&token, at, left);
+                shared.releases.keep_for_repeat([token]);
             }
         }
     }

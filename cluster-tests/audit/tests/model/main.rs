@@ -13,7 +13,7 @@ use ticketrail_core::command::{
     Ack, AcquireSingleton, CloseQueue, CloseSession, Commit, Content, CreateQueue, DeleteNamespace, DeleteQueue,
     Enqueue, Expire, ExpiredLease, Extend, Failure, Fence, FireTimers, InitCluster, OpenSession, Pause, PauseQueue,
     PurgeQueue, QueueRef, QueueSettings, Receive, Release, Reschedule, Retry, RetryPolicy, SetNamespace, Settle, Shed,
-    ShedRule, SingletonRef, Target, Tick, UpdateQueue, Verdict,
+    ShedRule, SingletonRef, Target, Tick, UpdateQueue, UseFormat, Verdict,
 };
 use ticketrail_core::reply::{EnqueueOutcome, PlaceRecord};
 use ticketrail_core::{
@@ -42,6 +42,8 @@ struct Traffic {
     whole: bool,
     /// The last epoch of the one singleton.
     epoch: u64,
+    /// Whether it uses the newest format from the start.
+    newest: bool,
     /// Whether queues get keys.
     keyed: bool,
     /// What the audit has told so far, if they do.
@@ -75,6 +77,7 @@ impl Traffic {
             born,
             whole,
             epoch: 0,
+            newest: seed >= 60,
             keyed: false,
             audit: Vec::new(),
         }
@@ -192,6 +195,11 @@ impl Traffic {
             4 => Verdict::Retry(Retry { failure: Some(failure), delay_ms: None }),
             5 => Verdict::Retry(Retry { failure: None, delay_ms: Some(self.random.below(1_500)) }),
             6 => Verdict::Reject(failure),
+            7 if self.newest && self.random.chance(600) => Verdict::Release(Release {
+                unless_repeated: true,
+                unseen: true,
+                awaits_repeat: self.random.chance(500),
+            }),
             7 => Verdict::Release(Release::default()),
             8 => Verdict::Extend(Extend {
                 lease_ms: [0, 1_000, 9_000, 5][self.random.below(4) as usize],
@@ -256,7 +264,11 @@ impl Traffic {
                 let (worker, fences) = ("w".into(), self.fences());
                 Command::Receive(Receive {
                     answers_checks: false,
-                    max_first_bytes: 0,
+                    max_first_bytes: if self.newest && self.random.chance(150) {
+                        [1, 400, 9_000][self.random.below(3) as usize]
+                    } else {
+                        0
+                    },
                     queues,
                     max,
                     max_bytes,
@@ -375,13 +387,16 @@ impl Traffic {
             self.term += 1;
             self.clock += self.random.below(20_000);
         }
-        let requests = match self.index {
+        let mut requests = match self.index {
             1 | 2 => vec![Request::anonymous(Command::InitCluster(InitCluster {
                 secret: Bytes::from(vec![7; 32]),
                 restored_ms: 0,
             }))],
             _ => (0..self.random.below(5)).map(|_| self.request()).collect(),
         };
+        if self.newest && self.index <= 2 {
+            requests.push(Request::anonymous(Command::UseFormat(UseFormat::newest())));
+        }
         let entry = Entry::new(Timestamp(self.clock), requests);
         let at = LogPosition { term: self.term, index: self.index };
         let before = Before::of(&self.view, &entry).map_err(|e| e.to_string())?;
@@ -443,7 +458,7 @@ impl Traffic {
 fn random_traffic_is_what_the_model_says() {
     let (mut requests, mut unsure) = (0, 0);
     let mut failed = Vec::new();
-    for seed in 0..60 {
+    for seed in 0..90 {
         let (mut traffic, mut lines, mut model) = (Traffic::new(seed), Lines::default(), Model::new());
         let mut chain = Chain::new();
         for _ in 0..1_500 {
@@ -463,8 +478,8 @@ fn random_traffic_is_what_the_model_says() {
         assert_eq!(problem, None, "seed {seed}");
     }
     assert!(failed.is_empty(), "{} seeds failed: {}", failed.len(), failed.join("\n"));
-    println!("{requests} requests; {unsure} of 60 seeds ended where the log does not tell enough");
-    assert!(requests > 80_000, "{requests}");
+    println!("{requests} requests; {unsure} of 90 seeds ended where the log does not tell enough");
+    assert!(requests > 120_000, "{requests}");
 }
 
 #[test]

@@ -79,7 +79,7 @@ fn verdicts(case: &Case, number: u32, out: &mut Findings) {
             Verdict::Reject => !(buried && dead_letter || stays && !dead_letter),
             Verdict::Retry { .. } if buried => !dead_letter && failures >= least,
             Verdict::Retry { .. } if stays => dead_letter || !one_window || failures < most,
-            Verdict::Ack | Verdict::Release | Verdict::Extend { .. } => !buried,
+            Verdict::Ack | Verdict::Release | Verdict::Undelivered { .. } | Verdict::Extend { .. } => !buried,
             Verdict::Retry { .. } => true,
         };
         out.expect(fits, || {

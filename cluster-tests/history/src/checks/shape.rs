@@ -45,7 +45,12 @@ impl Check for Shape {
                 }
                 (Verdict::Retry { .. } | Verdict::Reject | Verdict::Release, SettledTold::Purged) => true,
                 (
-                    Verdict::Ack | Verdict::Retry { .. } | Verdict::Reject | Verdict::Release | Verdict::Extend { .. },
+                    Verdict::Ack
+                    | Verdict::Retry { .. }
+                    | Verdict::Reject
+                    | Verdict::Release
+                    | Verdict::Undelivered { .. }
+                    | Verdict::Extend { .. },
                     _,
                 ) => false,
             };

@@ -92,6 +92,9 @@ pub enum Command {
         max: u32,
         /// How many bytes its answer may have; 0: 3.5 MiB.
         bytes: u64,
+        /// How many of them its first message may take; 0: any number.
+        #[serde(default, skip_serializing_if = "super::call::is_zero")]
+        first: u64,
         /// The lease in milliseconds; 0: the queue's.
         lease: u64,
         /// Whether they are acked as they are received.

@@ -442,6 +442,11 @@ pub enum Verdict {
     Reject,
     /// Given back.
     Release,
+    /// Given back by a node that could not deliver one reply, unless a repeat of the receive has got the lease. Only in a log.
+    Undelivered {
+        /// Whether the lease also goes on for a repeat that is yet to come.
+        waits: bool,
+    },
     /// More time.
     Extend {
         /// The lease from now on in milliseconds; 0: the queue's.

@@ -197,7 +197,7 @@ impl Model {
             Verdict::Retry { d } => d.is_none_or(|delay| delay <= DELAY),
             Verdict::Extend { lease } => lease == 0 || LEASES.contains(&lease),
             Verdict::Ack => part.out.is_none_or(|output| output.n <= OUTPUT),
-            Verdict::Reject | Verdict::Release => true,
+            Verdict::Reject | Verdict::Release | Verdict::Undelivered { .. } => true,
         };
         if !lawful {
             return Some(Refusal::new("INVALID"));
@@ -230,36 +230,48 @@ impl Model {
         let Some((id, sequence)) = self.tokens.get(&part.tok).copied() else {
             return Ok(SettleOutcome::No(Refusal::new("LEASE_LOST")));
         };
-        let now = self.clock.cluster;
+        let now = self.clock.lease;
         let queue = self.queue_mut(id)?;
         let purged = sequence < queue.head.purged_below;
-        let expired = queue.messages.get(&sequence).is_some_and(|message| message.is_expired(now));
+        if let Verdict::Undelivered { waits } = part.how
+            && let Some(message) = queue.messages.get_mut(&sequence)
+            && let State::Leased { end, replies, ref mut undelivered, .. } = message.state
+            && (waits || replies > 1)
+        {
+            *undelivered += 1;
+            return Ok(SettleOutcome::Extended { left: end - now });
+        }
         match part.how {
             Verdict::Ack => {
                 self.take_out(id, sequence, End::Acked(part.out))?;
                 Ok(SettleOutcome::Acked)
             }
             Verdict::Extend { lease } => self.extend(id, sequence, lease),
-            Verdict::Retry { .. } | Verdict::Reject | Verdict::Release if purged => {
+            Verdict::Retry { .. } | Verdict::Reject | Verdict::Release | Verdict::Undelivered { .. } if purged => {
                 self.take_out(id, sequence, End::Purged)?;
                 Ok(SettleOutcome::Purged)
             }
-            Verdict::Release if expired => {
-                self.end_expired(id, sequence)?;
-                Ok(SettleOutcome::Expired)
-            }
-            Verdict::Release => {
-                queue.head.changed = true;
-                if let Some(message) = queue.messages.get_mut(&sequence) {
-                    message.expiries = 0;
-                }
-                queue.leave(sequence);
-                queue.give_back(sequence);
-                Ok(SettleOutcome::Readied)
-            }
+            Verdict::Release | Verdict::Undelivered { .. } => self.release(id, sequence),
             Verdict::Retry { d } => self.fail(id, sequence, Failed::Transient { delay: d }, told, pick),
             Verdict::Reject => self.fail(id, sequence, Failed::Permanent, told, pick),
         }
+    }
+
+    /// Ends a lease without a failure.
+    pub(super) fn release(&mut self, id: u64, sequence: u64) -> Step<SettleOutcome> {
+        let now = self.clock.cluster;
+        let queue = self.queue_mut(id)?;
+        if queue.messages.get(&sequence).is_some_and(|message| message.is_expired(now)) {
+            self.end_expired(id, sequence)?;
+            return Ok(SettleOutcome::Expired);
+        }
+        queue.head.changed = true;
+        if let Some(message) = queue.messages.get_mut(&sequence) {
+            message.expiries = 0;
+        }
+        queue.leave(sequence);
+        queue.give_back(sequence);
+        Ok(SettleOutcome::Readied)
     }
 
     fn extend(&mut self, id: u64, sequence: u64, lease: u64) -> Step<SettleOutcome> {
@@ -268,9 +280,8 @@ impl Model {
         let lease = if lease == 0 { queue.settings.lease } else { lease };
         let lost = SettleOutcome::No(Refusal::new("LEASE_LOST"));
         let Some(message) = queue.messages.get_mut(&sequence) else { return Ok(lost) };
-        let State::Leased { token, granted, granted_lease, .. } = message.state else { return Ok(lost) };
-        let end = (now + lease).min(granted_lease + LEASES.end());
-        message.state = State::Leased { token, granted, granted_lease, end };
+        let State::Leased { granted_lease, ref mut end, .. } = message.state else { return Ok(lost) };
+        *end = (now + lease).min(granted_lease + LEASES.end());
         Ok(SettleOutcome::Extended { left: end.saturating_sub(now) })
     }
 }

@@ -78,9 +78,12 @@ impl Model {
         let (at, sequence) = (lease.queue, lease.sequence);
         let queue = self.queue_mut(at)?;
         let id = queue.messages.get(&sequence).map(|message| message.id);
+        let state = queue.messages.get(&sequence).map(|message| message.state);
         let expected = if sequence < queue.head.purged_below {
             self.take_out(at, sequence, End::Purged)?;
             SettleOutcome::Purged
+        } else if matches!(state, Some(State::Leased { replies, undelivered, .. }) if undelivered >= replies) {
+            self.release(at, sequence)?
         } else {
             self.fail(at, sequence, Failed::Expired, told, pick)?
         };

@@ -100,6 +100,9 @@ pub(crate) enum State {
         granted: u64,
         granted_lease: u64,
         end: u64,
+        /// The replies that carry it, and how many of them have not arrived.
+        replies: u32,
+        undelivered: u32,
     },
 }
 

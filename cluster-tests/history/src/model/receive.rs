@@ -26,6 +26,7 @@ const FILLS: usize = 250;
 pub(super) struct Options {
     pub(super) max: u32,
     pub(super) bytes: u64,
+    pub(super) first: u64,
     pub(super) lease: u64,
     pub(super) auto: bool,
 }
@@ -79,6 +80,8 @@ impl Model {
             Some(other) => return unexpected("messages", other),
         };
         let len = grants.map(<[Grant]>::len).or_else(|| taken.map(<[TakenOut]>::len));
+        let first_granted = grants.and_then(<[Grant]>::first).map(|it| (it.q, it.seq));
+        let first_told = first_granted.or_else(|| taken?.first().map(|it| (it.q, it.seq)));
         self.taken.clear();
         let bytes = if asked.bytes == 0 { BYTES } else { asked.bytes };
         let mut scan = Scan { asked: Options { bytes, ..asked }, count: 0, bytes: 0, met: 0, passed: 0 };
@@ -87,6 +90,11 @@ impl Model {
             while scan.count < asked.max {
                 let Some((sequence, size)) = self.next(id, &mut scan)? else { break };
                 let number = scan.count as usize;
+                // Near the limit, the encoding decides.
+                let around = if first_told == Some((id, sequence)) { 0 } else { AROUND };
+                if number == 0 && (1..size + around).contains(&asked.first) {
+                    break;
+                }
                 // Whether it goes on once it has ended so many, or holds nearly all that it may, is its own affair.
                 let is_full = number > 0 && number + self.done_in_entry >= FILLS && self.queue_mut(id)?.keys.are_on();
                 let ends = is_full || scan.met >= SCAN || scan.passes(size + AROUND * (u64::from(scan.count) + 1));
@@ -181,7 +189,8 @@ impl Model {
         let (rc, f, message_id, size) = (message.receive_count, message.failures, message.id, message.size);
         queue.head.stats.redelivered += u64::from(rc > 1);
         let end = lease_now + lease;
-        message.state = State::Leased { token, granted: index, granted_lease: lease_now, end };
+        message.state =
+            State::Leased { token, granted: index, granted_lease: lease_now, end, replies: 1, undelivered: 0 };
         queue.head.stats.leased += 1;
         queue.head.stats.leased_bytes += size;
         if scan.asked.auto {

@@ -8,7 +8,13 @@ use crate::rules::sessions::{Numbered, fingerprint};
 
 /// A request as its session knows it.
 pub(super) fn numbered(rid: Rid, seen_below: u64, command: &Command, index: u64) -> Numbered {
-    Numbered { rid, seen_below, command: fingerprint(command), index }
+    // A node lowers the limits of an attempt whose client has little room.
+    let command = if let Command::Receive { q, then, max, bytes: _, first: _, lease, auto } = command {
+        fingerprint(&(q, then, max, lease, auto))
+    } else {
+        fingerprint(command)
+    };
+    Numbered { rid, seen_below, command, index }
 }
 
 /// Refusals without effect and empty receives are not stored.
@@ -43,7 +49,7 @@ pub(crate) fn has_effect(applied: &Applied) -> bool {
 
 impl Model {
     /// A repeat gets the first outcome; of a receive, the leases that are still live.
-    pub(super) fn replay(&self, line: &AuditLine, first: Position, applied: Applied) -> Step {
+    pub(super) fn replay(&mut self, line: &AuditLine, first: Position, applied: Applied) -> Step {
         let rule = "a repeat gets the first outcome";
         same(rule, "the first position", Some(first), line.replay)?;
         let expected = self.live_part(first.index, applied);
@@ -55,7 +61,7 @@ impl Model {
 
     /// Of leases that were granted at the index `at`, those that are still live; of messages that were taken none; any other
     /// outcome as it is.
-    pub(super) fn live_part(&self, at: u64, applied: Applied) -> Applied {
+    pub(super) fn live_part(&mut self, at: u64, applied: Applied) -> Applied {
         if let Applied::Taken { .. } = applied {
             return Applied::Taken { d: Vec::new() };
         }
@@ -63,11 +69,12 @@ impl Model {
         Applied::Granted { g: g.into_iter().filter_map(|grant| self.still(grant, at)).collect() }
     }
 
-    /// A lease as it is now, if it is still live.
-    fn still(&self, grant: Grant, at: u64) -> Option<Grant> {
-        let message = self.queues.get(&grant.q)?.messages.get(&grant.seq)?;
+    /// A lease as it is now, if it is still live. One more reply carries it then.
+    fn still(&mut self, grant: Grant, at: u64) -> Option<Grant> {
+        let message = self.queues.get_mut(&grant.q)?.messages.get_mut(&grant.seq)?;
         match message.state {
-            State::Leased { granted, end, .. } if granted == at && end > self.clock.lease => {
+            State::Leased { granted, end, ref mut replies, .. } if granted == at && end > self.clock.lease => {
+                *replies += 1;
                 Some(Grant { end, ..grant })
             }
             State::Leased { .. } | State::Delayed { .. } | State::Ready { .. } | State::Blocked => None,

@@ -359,7 +359,7 @@ fn replay() {
     hand.applied(
         10,
         None,
-        Command::Receive { q: orders(), then: vec![], max: 1, bytes: 0, lease: 0, auto: false },
+        Command::Receive { q: orders(), then: vec![], max: 1, bytes: 0, first: 0, lease: 0, auto: false },
         Applied::Granted { g: vec![] },
     );
     hand.flagged("replay", "a receive gives what is ready");

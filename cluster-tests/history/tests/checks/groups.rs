@@ -122,7 +122,7 @@ fn dead_letters_are_leased_whatever_their_group() {
         hand.settled(10 * v + 5, 100 + u128::from(v), Verdict::Reject, dead);
     }
     let q = QueueName::new("", "orders.dlq");
-    let c = Command::Receive { q, then: vec![], max: 2, bytes: 0, lease: 5_000, auto: false };
+    let c = Command::Receive { q, then: vec![], max: 2, bytes: 0, first: 0, lease: 5_000, auto: false };
     let lease =
         |v: u64| Grant { q: 2, seq: v, tok: Some((id(v), Token(200 + u128::from(v)))), rc: 1, f: 0, end: 5_040 };
     hand.applied(40, None, c, Applied::Granted { g: vec![lease(1), lease(2)] });
@@ -157,7 +157,7 @@ fn a_line_waits_for_its_dead_letter() {
     hand.passes("I10 ");
     // One that was purged empty frees nothing: the name of the other is known by then.
     let mut hand = dies(OnGroup::Block);
-    let c = Command::Receive { q: graves, then: vec![], max: 1, bytes: 0, lease: 5_000, auto: false };
+    let c = Command::Receive { q: graves, then: vec![], max: 1, bytes: 0, first: 0, lease: 5_000, auto: false };
     let g = vec![Grant { q: 2, seq: 1, tok: Some((id(1), Token(102))), rc: 1, f: 0, end: 5_022 }];
     hand.applied(22, None, c, Applied::Granted { g });
     hand.applied(25, None, Command::Purge { q: QueueName::new("", "others") }, Applied::Removed { n: 0 });

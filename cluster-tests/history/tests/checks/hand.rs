@@ -135,7 +135,7 @@ impl Hand {
         self.applied(
             lc,
             None,
-            Command::Receive { q: orders(), then: vec![], max: 10, bytes: 0, lease: 5_000, auto: false },
+            Command::Receive { q: orders(), then: vec![], max: 10, bytes: 0, first: 0, lease: 5_000, auto: false },
             Applied::Granted { g },
         );
     }

@@ -217,7 +217,7 @@ fn what_is_cancelled_or_gone_is_not_delivered() {
 fn a_message_that_is_absent_after_an_expiry_can_be_found_only_in_that_entry() {
     let cancel: fn(&mut Hand) = |hand| hand.cancelled(6_000, Target::Id(id(1)), CancelOutcome::Cancelled { id: id(1) });
     let take: fn(&mut Hand) = |hand| {
-        let receive = Command::Receive { q: orders(), then: vec![], max: 1, bytes: 0, lease: 0, auto: true };
+        let receive = Command::Receive { q: orders(), then: vec![], max: 1, bytes: 0, first: 0, lease: 0, auto: true };
         hand.applied(
             6_000,
             None,
@@ -320,7 +320,7 @@ fn priorities() {
     };
     let granted = |hand: &mut Hand, v: u64, p: u8| {
         let g = vec![Grant { q: 1, seq: v, tok: Some((at(v, p), Token(v.into()))), rc: 1, f: 0, end: 9_000 }];
-        let c = Command::Receive { q: orders(), then: vec![], max: 1, bytes: 0, lease: 5_000, auto: false };
+        let c = Command::Receive { q: orders(), then: vec![], max: 1, bytes: 0, first: 0, lease: 5_000, auto: false };
         hand.applied(10, None, c, Applied::Granted { g });
     };
     let mut hand = made_in_log(None);
@@ -452,7 +452,7 @@ fn what_is_taken_is_acked() {
     hand.flagged("I7 ", "had acked it before this receive began");
     // In the log.
     let mut hand = made_in_log(None);
-    let c = || Command::Receive { q: orders(), then: vec![], max: 1, bytes: 0, lease: 0, auto: true };
+    let c = || Command::Receive { q: orders(), then: vec![], max: 1, bytes: 0, first: 0, lease: 0, auto: true };
     let out = |rc: u32| Applied::Taken { d: vec![TakenOut { q: 1, seq: 1, id: id(1), rc, f: 0 }] };
     hand.applied(10, None, c(), out(1));
     hand.applied(20, None, c(), out(2));

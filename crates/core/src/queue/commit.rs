@@ -93,7 +93,7 @@ impl Commit {
     /// Whether a release says what only a node can.
     pub(crate) fn has_node_release(&self) -> bool {
         self.settle.iter().any(
-            |part| matches!(part.verdict, Some(Verdict::Release(release)) if release.unless_repeated || release.unseen),
+            |part| matches!(part.verdict, Some(Verdict::Release(release)) if release.unless_repeated || release.unseen || release.awaits_repeat),
         )
     }
 

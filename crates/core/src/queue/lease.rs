@@ -86,12 +86,15 @@ pub(crate) struct LeaseRecord {
     /// Whether the message is a check.
     #[prost(bool, tag = "22")]
     pub is_check: bool,
-    /// Whether a repeat of its receive has got it too.
-    #[prost(bool, tag = "23")]
-    pub repeated: bool,
+    /// How many repeats of its receive have got it too.
+    #[prost(uint32, tag = "23")]
+    pub repeats: u32,
     /// As in the message's state.
     #[prost(uint32, tag = "24")]
     pub unseen: u32,
+    /// How many of the replies with it have certainly not arrived.
+    #[prost(uint32, tag = "25")]
+    pub undelivered: u32,
 }
 
 pub(crate) fn lease_key(queue: QueueId, sequence: u64) -> Key {
@@ -110,6 +113,11 @@ impl LeaseRecord {
     /// Until when it holds its slot, on the lease clock.
     pub(crate) fn slot_until_ms(&self) -> u64 {
         self.deadline_ms.saturating_add(self.grace_ms)
+    }
+
+    /// Whether none of the replies with it has arrived.
+    pub(crate) fn is_unseen(&self) -> bool {
+        self.undelivered > self.repeats
     }
 
     /// Whether the result of its work still counts at this time.
@@ -157,10 +165,10 @@ pub(crate) fn live(txn: &mut Txn<'_>, handle: &Handle) -> Result<Option<LeaseRec
 
 /// Notes that a repeated receive has got this lease.
 pub(crate) fn note_repeat(txn: &mut Txn<'_>, handle: &Handle, lease: LeaseRecord) {
-    if !lease.repeated && txn.header.has(Feature::NodeReleases) {
+    if txn.header.has(Feature::NodeReleases) {
         txn.put(
             keys::lease(QueueId(handle.place.queue), handle.place.sequence),
-            &LeaseRecord { repeated: true, ..lease },
+            &LeaseRecord { repeats: lease.repeats.saturating_add(1), ..lease },
         );
     }
 }

@@ -9,7 +9,8 @@ use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::queue::lease::{self, LeasedMessage};
 use crate::queue::retry::{self, FailedAttempt};
-use crate::queue::{hold, overdue, settle};
+use crate::queue::settle::{self, Release, Verdict};
+use crate::queue::{hold, overdue};
 use crate::rejection::invalid;
 use crate::reply::Answered;
 use crate::state::Txn;
@@ -69,6 +70,11 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Expire) -> Result<Answered, Error
         if is_planted(Bug::KeySlotKept) {
             leased.lease.key = None;
         }
+        count = count.saturating_add(1);
+        if leased.lease.is_unseen() {
+            settle::apply_verdict(txn, leased, &Verdict::Release(Release { unseen: true, ..Release::default() }))?;
+            continue;
+        }
         let breakers = breaker_signals::lease_ended(txn, &leased, LeaseEnd::Expired)?;
         if leased.lease.slot_until_ms() > txn.header.lease_ms {
             overdue::abandon(txn, leased)?;
@@ -81,7 +87,6 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Expire) -> Result<Answered, Error
         } else {
             retry::back_off(txn, &leased, FailedAttempt::lease_expired(), None)?;
         }
-        count = count.saturating_add(1);
     }
     Ok(Answered::Expired(Expired { count }))
 }

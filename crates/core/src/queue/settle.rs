@@ -18,7 +18,7 @@ use crate::queue::report::{self, Report};
 use crate::queue::retry::{self, FailedAttempt};
 use crate::queue::transition::{Cause, apply_transition};
 use crate::queue::{dead_letter, finish, freeze, hold, index, message, message_ttl, overdue, retained_outcomes};
-use crate::rejection::{LeaseLost, Rejection, RejectionRecord, invalid};
+use crate::rejection::{Rejection, RejectionRecord, invalid};
 use crate::state::Txn;
 use crate::time::timer::Timer;
 use crate::{keys, limits, saga};
@@ -99,13 +99,16 @@ pub struct Unavailable {
 /// The message is given back.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Release {
-    /// Whether it is refused if a repeat of the receive has got the lease. A node that could not deliver a reply says so: the client may
-    /// have asked another node, and be working on the message.
+    /// Whether the lease goes on if a repeat of the receive has got it: the client may have asked another node, and be working on the
+    /// message. A node says so at most once for each reply that it could not deliver. If none was delivered, the expiry is a release.
     #[prost(bool, tag = "1")]
     pub unless_repeated: bool,
     /// Whether the reply with the lease has certainly not reached a worker. Then it was no attempt of a saga's step.
     #[prost(bool, tag = "2")]
     pub unseen: bool,
+    /// With `unless_repeated`: whether the lease also goes on for a repeat that is yet to come.
+    #[prost(bool, tag = "3")]
+    pub awaits_repeat: bool,
 }
 
 /// The lease is extended.
@@ -191,12 +194,31 @@ pub struct Extended {
 pub(crate) fn run(txn: &mut Txn<'_>, part: &Settle) -> Result<SettleOutcome, Error> {
     let verdict = check(part)?;
     let mut leased = lease::prove(txn, &part.token, matches!(verdict, Verdict::Ack(_)))?;
-    if leased.lease.repeated && matches!(verdict, Verdict::Release(Release { unless_repeated: true, .. })) {
-        return Err(Rejection::LeaseLost(LeaseLost { receive_count: Some(leased.lease.receive_count) }).into());
+    if let Verdict::Release(Release { unless_repeated: true, awaits_repeat, .. }) = verdict
+        && (*awaits_repeat || leased.lease.repeats > 0)
+    {
+        return Ok(note_undelivered(txn, leased));
     }
     if let Some(report) = &part.report {
         report::keep(txn, &mut leased, report)?;
     }
+    apply_verdict(txn, leased, verdict)
+}
+
+/// Counts a reply that has not arrived. The lease keeps its deadline.
+fn note_undelivered(txn: &mut Txn<'_>, LeasedMessage { place, mut lease }: LeasedMessage) -> SettleOutcome {
+    lease.undelivered = lease.undelivered.saturating_add(1);
+    txn.put(keys::lease(place.queue, place.sequence), &lease);
+    let remaining_ms = lease.deadline_ms.saturating_sub(txn.header.lease_ms);
+    SettleOutcome::Extended(Extended { deadline_ms: lease.deadline_ms, remaining_ms })
+}
+
+/// Carries out a valid verdict on a lease.
+pub(crate) fn apply_verdict(
+    txn: &mut Txn<'_>,
+    mut leased: LeasedMessage,
+    verdict: &Verdict,
+) -> Result<SettleOutcome, Error> {
     // A check calls no partner, so its answer must not close a breaker or end the hold of a key.
     let says_nothing = leased.lease.is_check && !matches!(verdict, Verdict::Extend(_) | Verdict::Unavailable(_));
     let signal = if says_nothing { &Verdict::Release(Release::default()) } else { verdict };
@@ -411,7 +433,7 @@ fn release(txn: &mut Txn<'_>, leased: &LeasedMessage, is_unseen: bool) -> Result
         let state = retry::count(txn, leased, &FailedAttempt::reported(FailureClass::Transient, None))?;
         return make_ready(txn, leased, state);
     }
-    let unseen = leased.lease.unseen.saturating_add(u32::from(is_unseen && !leased.lease.repeated));
+    let unseen = leased.lease.unseen.saturating_add(u32::from(is_unseen));
     let state = StateRecord { expiries: 0, unseen, ..state(txn, leased)? };
     let message = if leased.lease.needs_record { Some(message(txn, leased)?) } else { None };
     match end_if_expired(txn, leased, message, state)? {

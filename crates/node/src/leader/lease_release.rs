@@ -23,8 +23,6 @@ use crate::system::clock::{Instant, monotonic};
 
 /// Tokens, and singletons, that may wait to be released through the leader. Leases beyond that are left to expire.
 const WAITING: usize = 100_000;
-/// Leases that are kept for a repeat are released at most so long before they expire.
-const RELEASE_AHEAD: Duration = Duration::from_secs(1);
 
 /// Whether another attempt of a receive may deliver the leases that this one could not.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +49,7 @@ pub(crate) struct LeaseReleases {
     repeated: Arc<RepeatedLeases>,
     /// Tokens of leases that another node granted. They are released through the leader.
     tokens: Mutex<Vec<(Bytes, Release)>>,
-    /// Tokens that wait for a repeat, each until some time. `None`: this node shuts down.
+    /// Tokens that are released later, each at its time. `None`: this node shuts down.
     kept: Mutex<Option<BTreeSet<(Instant, Bytes)>>>,
     singletons: Mutex<Vec<ReleaseSingleton>>,
     given: Notify,
@@ -85,22 +83,22 @@ impl LeaseReleases {
     /// Proposes to release leases that this node granted to the request `id`. If the proposal is lost, the leases expire,
     /// which counts as a failure. A repeat of the request that has the leases, or is in flight, keeps them.
     pub(crate) fn release(&self, id: Option<RequestId>, handles: Vec<Handle>) -> Option<ReplyReceiver> {
+        if handles.is_empty() {
+            return None;
+        }
+        let (unseen, awaits_repeat) = (self.has_node_releases(), id.is_some_and(|id| self.in_flight.has(&id)));
         let tokens = self.tokens_of(id, handles);
-        if tokens.is_empty() {
+        if tokens.is_empty() || (awaits_repeat && !unseen) {
             return None;
         }
         tracing::debug!(count = tokens.len(), "releases the leases of a receiver that has gone");
-        let unseen = self.has_node_releases();
-        let release = Release { unless_repeated: unseen && id.is_some(), unseen };
+        let release = Release { unless_repeated: unseen && id.is_some(), unseen, awaits_repeat };
         let (pending, waiting) = PendingRequest::own(commit(tokens.into_iter().map(|token| (token, release))));
         self.queue.push_own(vec![pending]);
         Some(waiting)
     }
 
     fn tokens_of(&self, id: Option<RequestId>, handles: Vec<Handle>) -> Vec<Bytes> {
-        if handles.is_empty() || id.is_some_and(|id| self.in_flight.has(&id)) {
-            return Vec::new();
-        }
         let deliveries = self.state.deliveries(handles.into()).unwrap_or_else(|fault| {
             self.broken.report(fault.to_string());
             Vec::new()
@@ -119,14 +117,24 @@ impl LeaseReleases {
 
     /// The same for a reply that has certainly not arrived.
     pub(crate) fn give_back_unseen(&self, tokens: impl IntoIterator<Item = Bytes>, repeats: Repeats) {
-        self.push(tokens, Release { unless_repeated: repeats == Repeats::Possible, unseen: true });
+        self.push(
+            tokens,
+            Release { unless_repeated: repeats == Repeats::Possible, unseen: true, awaits_repeat: false },
+        );
     }
 
-    /// Keeps a lease of such a reply for a repeat, until just before it expires. It had so much time `left` `at` some moment.
-    pub(crate) fn keep_for_repeat(&self, token: &[u8], at: Instant, left: Duration) {
+    /// Reports such a reply, and leaves its leases to a repeat. Before format 12, their expiry counts as a failure all the same.
+    pub(crate) fn keep_for_repeat(&self, tokens: impl IntoIterator<Item = Bytes>) {
+        if self.has_node_releases() {
+            self.push(tokens, Release { unless_repeated: true, unseen: true, awaits_repeat: true });
+        }
+    }
+
+    /// Releases a lease of such a reply after a `delay`, unless a repeat has got it by then.
+    pub(crate) fn give_back_after(&self, token: &[u8], delay: Duration) {
         let token = Bytes::copy_from_slice(token);
         match &mut *self.kept.lock() {
-            Some(kept) if kept.len() < WAITING => _ = kept.insert((at + left - RELEASE_AHEAD.min(left / 10), token)),
+            Some(kept) if kept.len() < WAITING => _ = kept.insert((monotonic() + delay, token)),
             Some(_) | None => self.give_back_unseen([token], Repeats::Possible),
         }
         self.given.notify_one();
@@ -216,10 +224,14 @@ impl LeaseReleases {
         }
     }
 
-    /// Whether `apply` knows which leases were repeated, and which were never seen.
     pub(crate) fn has_node_releases(&self) -> bool {
-        self.state.clock().is_ok_and(|clock| Feature::NodeReleases.is_in(clock.entry_format))
+        has_node_releases(&*self.state)
     }
+}
+
+/// Whether `apply` knows which leases were repeated, and which were never seen.
+pub(crate) fn has_node_releases(state: &dyn AppliedState) -> bool {
+    state.clock().is_ok_and(|clock| Feature::NodeReleases.is_in(clock.entry_format))
 }
 
 fn commit(releases: impl IntoIterator<Item = (Bytes, Release)>) -> Command {

@@ -137,6 +137,7 @@ pub(super) struct Evaluated {
     proposed_at_ms: Option<u64>,
     effects: Vec<Effect>,
     replies: Replies,
+    has_uncounted_repeats: bool,
 }
 
 impl Evaluated {
@@ -156,7 +157,9 @@ impl Evaluated {
                 (Some(entry.proposed_at_ms), outcome.writes, outcome.effects, Replies(outcome.replies))
             }
         };
-        Ok(Self { writes, applied: Applied { last, membership: membership.clone() }, proposed_at_ms, effects, replies })
+        let has_uncounted_repeats = super::repeated_leases::has_uncounted_repeats(view, &replies.0)?;
+        let applied = Applied { last, membership: membership.clone() };
+        Ok(Self { writes, applied, proposed_at_ms, effects, replies, has_uncounted_repeats })
     }
 }
 
@@ -237,7 +240,9 @@ impl Applier {
         if let Some(proposed_at_ms) = entry.proposed_at_ms {
             self.hints.digest.applied(proposed_at_ms, &self.store)?;
             self.hints.applied(entry.effects);
-            entry.replies.0.iter().flatten().for_each(|reply| self.hints.repeated.applied(reply));
+            for reply in entry.replies.0.iter().flatten() {
+                self.hints.repeated.applied(reply, entry.has_uncounted_repeats);
+            }
         }
         Ok(entry.replies)
     }

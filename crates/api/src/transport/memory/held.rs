@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use ticketrail_core::limits;
 use tonic::Response;
 
-use super::{Connection, Share};
+use super::{Connection, Pressure, Share};
 use crate::status::Refusal;
 
 impl Share {
@@ -31,6 +31,12 @@ impl Share {
             unsent.fetch_add(bytes, Ordering::Relaxed);
         }
         held
+    }
+
+    /// Whether the node can spare the memory for an answer beyond the limits.
+    pub(crate) fn has_reserve(&self) -> bool {
+        let all = &self.0.all;
+        all.pressure() == Pressure::Low && all.unsent_bytes() < all.buffers().limit / 3
     }
 
     /// Counts an answer in a protocol other than gRPC, until the last clone of the returned bytes is dropped.

@@ -51,9 +51,11 @@ struct PollRoom {
 
 impl ReplyRoom for PollRoom {
     fn fits(&self, bytes: usize) -> bool {
-        let FollowerRoom { unsent, paused } = &*self.follower;
-        unsent.load(Ordering::Relaxed) < FOLLOWER_BYTES
-            && paused.lock().get(&self.call).is_none_or(|most| bytes <= *most)
+        self.has_reserve() && self.follower.paused.lock().get(&self.call).is_none_or(|most| bytes <= *most)
+    }
+
+    fn has_reserve(&self) -> bool {
+        self.follower.unsent.load(Ordering::Relaxed) < FOLLOWER_BYTES
     }
 
     fn patience(&self) -> Duration {

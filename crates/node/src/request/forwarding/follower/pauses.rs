@@ -74,20 +74,36 @@ impl Pauses {
     }
 }
 
-/// The leases that a leader of 0.3.0 has sent although they do not fit. It would go on sending them.
+/// The leases that the leader has sent although they do not fit, if it would go on sending them. One of 0.3.0 does that with all
+/// messages, and a later one with the steps of sagas before format 12.
 fn past_pause(outcome: &Outcome, room: &Room) -> Option<NoRoom> {
-    let Outcome::Polled(pb::Polled { honours_pauses: false, messages, .. }) = outcome else { return None };
+    let Outcome::Polled(pb::Polled { honours_pauses, messages, .. }) = outcome else { return None };
     // Messages that were acked have no token.
     if messages.first()?.token.is_empty() || room.fits(messages.iter().map(pb::PolledMessage::encoded_len).sum()) {
         return None;
     }
-    Some(NoRoom::Leased(messages.iter().map(|message| wire::token_of(&message.token)).collect()))
+    let is_kept =
+        if messages.iter().any(|message| message.saga.is_some()) { room.has_reserve() } else { *honours_pauses };
+    (!is_kept).then(|| NoRoom::Leased(messages.iter().map(|message| wire::token_of(&message.token)).collect()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::call::room::TestRoom;
+
+    #[test]
+    fn steps_are_dropped_only_if_the_node_has_no_reserve() {
+        let saga = Some(Default::default());
+        let step =
+            pb::PolledMessage { token: "token".into(), content: vec![0; 200].into(), saga, ..Default::default() };
+        for honours_pauses in [false, true] {
+            let outcome =
+                Outcome::Polled(pb::Polled { honours_pauses, messages: vec![step.clone()], ..Default::default() });
+            let is_dropped = |room: Room| past_pause(&outcome, &room).is_some();
+            assert!(is_dropped(TestRoom::with(0)) && !is_dropped(TestRoom::with(100)));
+        }
+    }
 
     #[test]
     fn only_leased_bodies_from_an_older_leader_are_dropped_if_they_do_not_fit() {

@@ -13,7 +13,7 @@ use super::{ForwardLimits, Room};
 use crate::leader::lease_release::{LeaseReleases, Repeats};
 use crate::request::attempt::Attempt;
 use crate::request::forwarding::wire;
-use crate::system::clock::{Instant, monotonic};
+use crate::system::clock::Instant;
 
 /// A stream to a leader.
 pub(super) struct LeaderStream {
@@ -254,11 +254,7 @@ fn give_back(releases: &LeaseReleases, unread: Outcome, repeats: Repeats) {
         // In an older format, a release could overtake the repeat. The answer may have been on its way for a while.
         (Outcome::Polled(polled), Repeats::Possible) if !releases.has_node_releases() => {
             for message in polled.messages.iter().filter(|message| !message.token.is_empty()) {
-                releases.keep_for_repeat(
-                    &message.token,
-                    monotonic(),
-                    Duration::from_millis(message.lease_remaining_ms / 2),
-                );
+                releases.give_back_after(&message.token, Duration::from_millis(message.lease_remaining_ms / 2));
             }
             return;
         }

@@ -9,9 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use ticketrail_core::command::{Commit, Content, Enqueue, QueueRef, Receive};
+use ticketrail_core::command::{Commit, Content, Enqueue, InitCluster, QueueRef, Receive, UseFormat};
 use ticketrail_core::query::QueueInfo;
-use ticketrail_core::{Answer, Command, DueTimers, Fault, GroupId, Query, TimerKind, Timestamp};
+use ticketrail_core::{
+    Answer, Command, DueTimers, Entry, Fault, GroupId, LogPosition, Query, Request, TimerKind, Timestamp,
+};
 use ticketrail_proto::raft::forward_service_server::ForwardServiceServer;
 use ticketrail_storage::log::{LeaderId, LogId};
 use ticketrail_storage::mem::{MemLog, MemState};
@@ -60,6 +62,17 @@ pub(super) struct Leader {
 impl Leader {
     pub(super) async fn start(net: &Net, config: NodeConfig) -> Self {
         Self::start_on(net, config, Arc::default(), Arc::default()).await
+    }
+
+    /// Starts a cluster that stays in this entry format.
+    pub(super) async fn start_in(net: &Net, config: NodeConfig, format: u32) -> Self {
+        let init = InitCluster { secret: vec![7; 32].into(), restored_ms: 0 };
+        let requests = [Command::InitCluster(init), Command::UseFormat(UseFormat { format })].map(Request::anonymous);
+        let (entry, state) = (Entry::new(Timestamp(1_700_000_000_000), requests.into()), Arc::<MemState>::default());
+        let store = AnyState::new(state.clone());
+        let outcome = store.read(|view| ticketrail_core::apply(view, LogPosition { term: 0, index: 0 }, &entry));
+        store.commit(&outcome.expect("an outcome").writes, &store.applied()).expect("a commit");
+        Self::start_on(net, NodeConfig { auto_finalize_upgrade: false, ..config }, Arc::default(), state).await
     }
 
     pub(super) async fn start_on(net: &Net, config: NodeConfig, log: Arc<MemLog>, state: Arc<MemState>) -> Self {
@@ -113,11 +126,7 @@ impl Follower {
     pub(super) fn start(net: &Net, config: NodeConfig, leader: &Leader) -> Self {
         let id = config.node_id;
         let (raft_status, stands) = watch::channel(following(Some(1), 1));
-        let state = Arc::new(Behind {
-            live: AnyState::new(leader.state.clone()),
-            held: Mutex::default(),
-            format: Mutex::default(),
-        });
+        let state = Arc::new(Behind { live: AnyState::new(leader.state.clone()), held: Mutex::default() });
         let cut_off = watch::Sender::new(false);
         let (tell, lead) = watch::channel(None);
         let shared = shared(
@@ -148,11 +157,6 @@ impl Follower {
     /// Sets the leader that this node believes in.
     pub(super) fn follows(&self, leader: Option<u64>, term: u64) {
         self.raft_status.send_replace(following(leader, term));
-    }
-
-    /// Sets the entry format that this node believes in.
-    pub(super) fn sees_format(&self, format: u32) {
-        *self.state.format.lock() = Some(format);
     }
 
     /// Stops applying, or catches up.
@@ -322,17 +326,11 @@ impl Consensus for Follows {
 struct Behind {
     live: AnyState,
     held: Mutex<Option<LogId>>,
-    /// Shown instead of the real entry format.
-    format: Mutex<Option<u32>>,
 }
 
 impl AppliedState for Behind {
     fn answer(&self, query: &Query) -> Result<Answer, Fault> {
-        let mut answer = self.live.answer(query)?;
-        if let (Answer::Clock(clock), Some(format)) = (&mut answer, *self.format.lock()) {
-            clock.entry_format = format;
-        }
-        Ok(answer)
+        self.live.answer(query)
     }
 
     fn next_due(&self) -> Result<Option<Timestamp>, Fault> {

@@ -1,5 +1,8 @@
 //! Receives whose clients have no room for the reply.
 
+use ticketrail_core::command::{
+    Command, Commit, PutSaga, SagaChange, SagaDefinition, SagaKey, SagaStep, SagaVerb, StartSaga,
+};
 use ticketrail_core::limits::SMALL_ANSWER_BYTES;
 use tokio::task::{JoinHandle, JoinSet};
 
@@ -8,6 +11,14 @@ use crate::call::room::TestRoom;
 use crate::call::{Deliveries, ReceiveCall, ReceiveError};
 
 type Receiving = JoinHandle<Result<Deliveries, ReceiveError>>;
+
+async fn pair_in(format: u32) -> (Net, Leader, Follower) {
+    let net = Net::default();
+    let leader = Leader::start_in(&net, simulated(), format).await;
+    let follower = Follower::start(&net, NodeConfig { node_id: 2, ..simulated() }, &leader);
+    timeout(SOON, follower.handle.serving()).await.expect("a follower that serves");
+    (net, leader, follower)
+}
 
 fn start(handle: &Handle, room: &Arc<TestRoom>, call: ReceiveCall) -> Receiving {
     let (handle, room) = (handle.clone(), room.clone());
@@ -150,8 +161,7 @@ async fn a_large_message_among_small_ones_is_left_to_others_and_the_receive_goes
 
 #[tokio::test(start_paused = true)]
 async fn before_format_12_a_receive_with_small_room_waits_at_its_follower() {
-    let (_net, leader, follower) = pair(simulated()).await;
-    follower.sees_format(11);
+    let (_net, leader, follower) = pair_in(11).await;
     let room = TestRoom::with(SMALL_ANSWER_BYTES);
     let leasing = start(&follower.handle, &room, ReceiveCall { wait: Duration::from_secs(10), ..lease(None) });
     for has_large in [false, true] {
@@ -244,6 +254,85 @@ async fn a_receive_with_an_id_is_refused_only_after_its_release() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn before_format_12_a_receive_with_an_id_that_meets_a_large_message_releases_it_at_once() {
+    for is_forwarded in [false, true] {
+        let (_net, leader, follower) = pair_in(11).await;
+        let handle = if is_forwarded { &follower.handle } else { &leader.handle };
+        send_small(&leader).await;
+        send_large(&leader).await;
+        let session = session(&follower).await;
+        let ids = [1, 2].map(|seq| Some(RequestId { session, seq, ..RequestId::default() }));
+        // Both see the first message.
+        let both = ids.map(|id| start(handle, &TestRoom::with(SMALL_ANSWER_BYTES), lease(id)));
+        let ended = timeout(Duration::from_secs(1), futures::future::try_join_all(both)).await.expect("no wait");
+        let refused = ended.expect("no panic").into_iter().filter_map(Result::err).map(|it| it.lacks_room);
+        assert_eq!((refused.collect(), leased(&leader)), (vec![true], 1));
+        assert_eq!(counts(start(handle, &TestRoom::with(usize::MAX), lease(None))).await, [(2, 0)]);
+        follower.stop().await;
+        leader.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn before_format_12_a_leased_step_is_delivered_beyond_the_room() {
+    for (format, is_forwarded) in [(11, false), (11, true), (12, false)] {
+        let (_net, leader, follower) = pair_in(format).await;
+        let (handle, namespace) =
+            (if is_forwarded { &follower.handle } else { &leader.handle }, queue("orders").namespace);
+        let steps = vec![SagaStep { name: "pay".into(), queue: "orders".into(), pivot: true, ..SagaStep::default() }];
+        let definition =
+            Some(SagaDefinition { name: "order".into(), deadline_ms: 600_000, steps, ..SagaDefinition::default() });
+        call(handle, Command::PutSaga(PutSaga { namespace: namespace.clone(), definition }))
+            .await
+            .expect("a definition");
+        let saga = [1, 100_000].map(|bytes| SagaChange {
+            saga: Some(SagaKey {
+                namespace: namespace.clone(),
+                definition: "order".into(),
+                id: bytes.to_string(),
+                ..SagaKey::default()
+            }),
+            verb: Some(SagaVerb::Start(StartSaga { input: vec![b'1'; bytes].into(), ..StartSaga::default() })),
+        });
+        call(handle, Command::Commit(Commit { saga: saga.into(), atomic: true, ..Commit::default() }))
+            .await
+            .expect("two sagas");
+        // Both see the first step.
+        let both = [(); 2].map(|()| start(handle, &TestRoom::with(SMALL_ANSWER_BYTES), lease(None)));
+        let ended = futures::future::try_join_all(both).await.expect("no panic");
+        let got: Vec<_> = ended.into_iter().flatten().flat_map(|it| it.deliveries).map(|it| it.receive_count).collect();
+        assert_eq!(got, if format == 11 { vec![1, 1] } else { vec![1] });
+        follower.stop().await;
+        leader.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_whose_replies_were_all_cut_off_or_too_large_expires_without_a_failure() {
+    let (_net, leader, follower) = pair(simulated()).await;
+    for (handle, last_arrives) in
+        [&leader.handle, &follower.handle].into_iter().flat_map(|it| [(it, false), (it, true)])
+    {
+        send_large(&leader).await;
+        let mut call = lease(Some(RequestId { session: session(&follower).await, seq: 1, ..RequestId::default() }));
+        call.receive.lease_ms = 30_000;
+        for _ in 0..2 {
+            let got = handle.receive(call.clone()).await.expect("a delivery");
+            handle.keep_for_repeat([got.deliveries[0].token.clone()]);
+            call.repeat = true;
+        }
+        assert!(start(handle, &TestRoom::with(SMALL_ANSWER_BYTES), call.clone()).await.expect("no panic").is_err());
+        if last_arrives {
+            assert_eq!(counts(start(handle, &TestRoom::with(usize::MAX), call)).await, [(1, 0)]);
+        }
+        pass_async(Duration::from_secs(30)).await;
+        assert_eq!(counts(take(handle, &TestRoom::with(usize::MAX), 0)).await, [(2, last_arrives.into())]);
+    }
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_receive_that_is_refused_for_a_large_message_can_be_retried_with_its_id() {
     let (_net, leader, follower) = pair(simulated()).await;
     for handle in [&leader.handle, &follower.handle] {
@@ -261,9 +350,8 @@ async fn a_receive_that_is_refused_for_a_large_message_can_be_retried_with_its_i
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_releases_a_late_grant_unless_its_client_has_got_it_elsewhere() {
-    let (net, leader, follower) = pair(simulated()).await;
     for (format, is_repeated) in [(11, false), (12, true), (12, false), (11, true)] {
-        follower.sees_format(format);
+        let (net, leader, follower) = pair_in(format).await;
         let id = Some(RequestId { session: session(&follower).await, seq: 1, ..RequestId::default() });
         send_small(&leader).await;
         net.hold_answers(&address(1), true);
@@ -284,9 +372,9 @@ async fn a_follower_releases_a_late_grant_unless_its_client_has_got_it_elsewhere
         }
         let again = counts(start(&leader.handle, &TestRoom::with(usize::MAX), lease(None))).await;
         assert_eq!(again, if is_repeated { vec![] } else { vec![(2, 0)] });
+        follower.stop().await;
+        leader.stop().await;
     }
-    follower.stop().await;
-    leader.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -332,9 +420,8 @@ async fn a_receive_without_room_finds_and_releases_its_leases_after_a_crash_of_t
 async fn a_shutdown_releases_the_leases_that_wait_for_a_repeat() {
     let (_net, leader, follower) = pair(simulated()).await;
     send_small(&leader).await;
-    let tokens =
-        follower.handle.receive(lease(None)).await.expect("a delivery").deliveries.into_iter().map(|one| one.token);
-    follower.handle.keep_for_repeat(tokens, follower.handle.now(), Duration::from_secs(600));
+    let got = follower.handle.receive(lease(None)).await.expect("a delivery");
+    follower.shared.releases.give_back_after(&got.deliveries[0].token, Duration::from_secs(300));
     pass_async(Duration::from_secs(20)).await;
     assert_eq!(leased(&leader), 1);
     follower.drain();
