@@ -406,7 +406,11 @@ impl Garbage {
             }
             2 => Some(What::ReadIndex(pb::ReadIndex {})),
             3 => Some(What::Cancel(pb::Cancel {})),
-            4 => Some(What::Pause(pb::Pause { calls: vec![self.number()], small_only: vec![self.number()] })),
+            4 => Some(What::Pause(pb::Pause {
+                calls: vec![self.number()],
+                small_only: vec![self.number()],
+                no_reserve: vec![self.number()],
+            })),
             _ => None,
         };
         pb::ForwardRequest { header: self.header(line), call: self.number(), what }

@@ -25,18 +25,22 @@ impl Share {
 
     /// The same for an answer that cannot be undone, so it ignores the limit.
     pub(crate) fn hold_anyway(&self, bytes: usize) -> Held {
-        let is_apart = self.1.unsent.load(Ordering::Relaxed) >= self.0.all.buffers().unsent().of_requester / 2 * 3;
-        let held = Held { share: self.clone(), bytes, is_apart };
+        let held = Held { share: self.clone(), bytes, is_apart: self.is_far_beyond() };
         for unsent in held.counters() {
             unsent.fetch_add(bytes, Ordering::Relaxed);
         }
         held
     }
 
-    /// Whether the node can spare the memory for an answer beyond the limits.
+    fn is_far_beyond(&self) -> bool {
+        self.1.unsent.load(Ordering::Relaxed) >= self.0.all.buffers().unsent().of_requester / 2 * 3
+    }
+
+    /// Whether the node can spare the memory for an answer beyond the limits, and still serve the clients that have read everything.
     pub(crate) fn has_reserve(&self) -> bool {
         let all = &self.0.all;
-        all.pressure() == Pressure::Low && all.unsent_bytes() < all.buffers().limit / 3
+        let spares_others = self.is_far_beyond() || all.shared_unsent() < all.buffers().unsent().of_all * 2;
+        spares_others && all.pressure() == Pressure::Low && all.unsent_bytes() < all.buffers().limit / 3
     }
 
     /// Counts an answer in a protocol other than gRPC, until the last clone of the returned bytes is dropped.

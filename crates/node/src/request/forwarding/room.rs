@@ -1,6 +1,6 @@
 //! What a leader knows of a follower's room for messages.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -21,6 +21,8 @@ pub(crate) struct FollowerRoom {
     unsent: AtomicUsize,
     /// The polls whose clients lack room at the follower, each with the most bytes that fit.
     paused: Mutex<BTreeMap<u64, usize>>,
+    /// Those among them that get nothing beyond that.
+    no_reserve: Mutex<BTreeSet<u64>>,
 }
 
 impl FollowerRoom {
@@ -29,13 +31,18 @@ impl FollowerRoom {
         Arc::new(PollRoom { follower: self.clone(), call, patience, bytes: AtomicUsize::new(0) })
     }
 
+    fn keeps_up(&self) -> bool {
+        self.unsent.load(Ordering::Relaxed) < FOLLOWER_BYTES
+    }
+
     /// Allows a poll only a small reply, until the next [`Self::pause`].
     pub(super) fn keep_small(&self, call: u64) {
         self.paused.lock().entry(call).or_insert(limits::SMALL_ANSWER_BYTES);
     }
 
     /// Pauses these polls, and resumes all others.
-    pub(super) fn pause(&self, pb::Pause { calls, small_only }: pb::Pause) {
+    pub(super) fn pause(&self, pb::Pause { calls, small_only, no_reserve }: pb::Pause) {
+        *self.no_reserve.lock() = no_reserve.into_iter().collect();
         let small_only = small_only.into_iter().map(|call| (call, limits::SMALL_ANSWER_BYTES));
         *self.paused.lock() = small_only.chain(calls.into_iter().map(|call| (call, 0))).collect();
     }
@@ -51,11 +58,11 @@ struct PollRoom {
 
 impl ReplyRoom for PollRoom {
     fn fits(&self, bytes: usize) -> bool {
-        self.has_reserve() && self.follower.paused.lock().get(&self.call).is_none_or(|most| bytes <= *most)
+        self.follower.keeps_up() && self.follower.paused.lock().get(&self.call).is_none_or(|most| bytes <= *most)
     }
 
     fn has_reserve(&self) -> bool {
-        self.follower.unsent.load(Ordering::Relaxed) < FOLLOWER_BYTES
+        self.follower.keeps_up() && !self.follower.no_reserve.lock().contains(&self.call)
     }
 
     fn patience(&self) -> Duration {

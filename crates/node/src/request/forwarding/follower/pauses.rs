@@ -56,6 +56,7 @@ impl Pauses {
             let Some(room) = room.upgrade() else { return false };
             if !room.fits(usize::MAX) {
                 if room.fits(1) { &mut paused.small_only } else { &mut paused.calls }.push(*call);
+                paused.no_reserve.extend((!room.has_reserve()).then_some(*call));
             }
             true
         });
@@ -74,16 +75,14 @@ impl Pauses {
     }
 }
 
-/// The leases that the leader has sent although they do not fit, if it would go on sending them. One of 0.3.0 does that with all
-/// messages, and a later one with the steps of sagas before format 12.
+/// The leases that a leader of 0.3.0 has sent although they do not fit. It would go on sending them. Steps of sagas may use the reserve.
 fn past_pause(outcome: &Outcome, room: &Room) -> Option<NoRoom> {
-    let Outcome::Polled(pb::Polled { honours_pauses, messages, .. }) = outcome else { return None };
+    let Outcome::Polled(pb::Polled { honours_pauses: false, messages, .. }) = outcome else { return None };
     // Messages that were acked have no token.
     if messages.first()?.token.is_empty() || room.fits(messages.iter().map(pb::PolledMessage::encoded_len).sum()) {
         return None;
     }
-    let is_kept =
-        if messages.iter().any(|message| message.saga.is_some()) { room.has_reserve() } else { *honours_pauses };
+    let is_kept = messages.iter().any(|message| message.saga.is_some()) && room.has_reserve();
     (!is_kept).then(|| NoRoom::Leased(messages.iter().map(|message| wire::token_of(&message.token)).collect()))
 }
 
@@ -91,9 +90,10 @@ fn past_pause(outcome: &Outcome, room: &Room) -> Option<NoRoom> {
 mod tests {
     use super::*;
     use crate::call::room::TestRoom;
+    use crate::request::forwarding::room::FollowerRoom;
 
     #[test]
-    fn steps_are_dropped_only_if_the_node_has_no_reserve() {
+    fn without_a_reserve_steps_are_paused_or_else_dropped() {
         let saga = Some(Default::default());
         let step =
             pb::PolledMessage { token: "token".into(), content: vec![0; 200].into(), saga, ..Default::default() };
@@ -101,7 +101,15 @@ mod tests {
             let outcome =
                 Outcome::Polled(pb::Polled { honours_pauses, messages: vec![step.clone()], ..Default::default() });
             let is_dropped = |room: Room| past_pause(&outcome, &room).is_some();
-            assert!(is_dropped(TestRoom::with(0)) && !is_dropped(TestRoom::with(100)));
+            assert_eq!([0, 100].map(|bytes| is_dropped(TestRoom::with(bytes))), [!honours_pauses, false]);
+        }
+        for bytes in [0, 100] {
+            let (mut pauses, room, at_leader): (_, Room, Arc<FollowerRoom>) =
+                (Pauses::default(), TestRoom::with(bytes), Arc::default());
+            pauses.watch(1, &room);
+            pauses.check();
+            at_leader.pause(pauses.take_change().expect("a pause"));
+            assert_eq!(at_leader.of_poll(1, room.patience()).has_reserve(), bytes > 0);
         }
     }
 
