@@ -19,7 +19,7 @@ use crate::call::{self, Changed};
 use crate::convert::field::{self, duration_of_ms};
 use crate::convert::{cancel, message, receive, settle, singleton};
 use crate::leader::{self, Leader};
-use crate::leases::OnTheWay;
+use crate::leases::{FREE_CUTS, OnTheWay, Translated};
 use crate::receiving;
 use crate::refused;
 use crate::status::{FieldError, Refusal};
@@ -229,6 +229,7 @@ impl QueueService for QueueApi {
     async fn receive(&self, request: Request<v1::ReceiveRequest>) -> Result<Response<v1::ReceiveResponse>, Status> {
         let (deadline, timeout) = (call::deadline(request.metadata()), call::timeout(request.metadata()));
         let share = Share::of(&request);
+        let is_translated = request.extensions().get::<Translated>().is_some();
         let mut wire = request.into_inner();
         let (id, repeat) = field::request_id(wire.request_id.take())?;
         let has_id = id.is_some();
@@ -256,7 +257,10 @@ impl QueueService for QueueApi {
             waited: Some(field::duration(waited)),
         };
         let (held, leases) = (share.hold_anyway(response.encoded_len()), OnTheWay::new(self.handle.clone()));
-        leases.add(response.deliveries.iter().map(|delivery| delivery.lease_token.clone()));
+        let is_free = |it: &&v1::Delivery| {
+            !(has_id || is_translated) || it.receive_count.saturating_sub(it.failures) <= FREE_CUTS
+        };
+        leases.add(response.deliveries.iter().filter(is_free).map(|delivery| delivery.lease_token.clone()));
         if has_id {
             leases.expect_repeat();
         }

@@ -24,6 +24,7 @@ use crate::call::{
     AcquireCall, Acquired, Call, CallError, Deliveries, Denied, Done, Freshness, Guard, Observer, Origin, Outcome,
     ReceiveCall, Requester, SeenWorkers, WhenDone,
 };
+use crate::leader::lease_release::Repeats;
 use crate::membership::{ChangeError, MemberChange};
 use crate::peer::members::ClusterView;
 use crate::raft::singleton_watch::SingletonWatch;
@@ -245,23 +246,37 @@ impl Handle {
         self.first().hints.singletons.watch(name)
     }
 
+    /// Counts as a receive in progress until it is dropped, so that a shutdown gives the caller a moment to settle its leases.
+    pub fn delay_shutdown(&self) -> impl Send + use<> {
+        Arc::clone(&self.first().receiving)
+    }
+
+    /// Waits for the first step of a shutdown, after which receives are refused.
+    pub async fn receives_closed(&self) {
+        self.first().forwarding.drained().await;
+    }
+
     /// Releases deliveries that did not reach their receiver, by their tokens. No failure is counted.
     pub fn give_back(&self, tokens: impl IntoIterator<Item = Bytes>) {
-        for token in tokens {
-            if let Some(shared) = LeaseToken::from_bytes(&token).ok().and_then(|token| self.groups.get(token.group)) {
-                shared.releases.give_back([token]);
-            }
-        }
+        self.with_groups(tokens).for_each(|(shared, token)| shared.releases.give_back([token]));
+    }
+
+    /// The same for a reply that has certainly not arrived, to a request without an id. That was no attempt of a saga's step.
+    pub fn give_back_unseen(&self, tokens: impl IntoIterator<Item = Bytes>) {
+        self.with_groups(tokens).for_each(|(shared, token)| shared.releases.give_back_unseen([token], Repeats::Over));
     }
 
     /// Keeps the leases of a reply that has certainly not arrived for a repeat of its request. If no reply with them arrives, their expiry
     /// counts no failure. Call it at most once for each reply.
     pub fn keep_for_repeat(&self, tokens: impl IntoIterator<Item = Bytes>) {
-        for token in tokens {
-            if let Some(shared) = LeaseToken::from_bytes(&token).ok().and_then(|token| self.groups.get(token.group)) {
-                shared.releases.keep_for_repeat([token]);
-            }
-        }
+        self.with_groups(tokens).for_each(|(shared, token)| shared.releases.keep_for_repeat([token]));
+    }
+
+    /// Each of the tokens with its Raft group.
+    fn with_groups(&self, tokens: impl IntoIterator<Item = Bytes>) -> impl Iterator<Item = (&Arc<Shared>, Bytes)> {
+        tokens
+            .into_iter()
+            .filter_map(|token| Some((self.groups.get(LeaseToken::from_bytes(&token).ok()?.group)?, token)))
     }
 
     /// Releases a singleton whose lease did not reach its holder.

@@ -370,9 +370,9 @@ impl Work {
 
     /// Gives messages back that no client has seen. Nothing is counted.
     pub(super) fn give_back<'t>(&self, taken: impl IntoIterator<Item = &'t Taken>) {
-        self.queue
-            .handle
-            .give_back(taken.into_iter().map(|taken| taken.lease.token.clone()).filter(|token| !token.is_empty()));
+        self.queue.handle.give_back_unseen(
+            taken.into_iter().map(|taken| taken.lease.token.clone()).filter(|token| !token.is_empty()),
+        );
     }
 }
 

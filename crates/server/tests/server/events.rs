@@ -24,7 +24,7 @@ fn subscription(channel: &str, client: &str, group: &str) -> Subscribe {
     }
 }
 
-fn stored(channel: &str, client: &str, start: Start) -> Subscribe {
+pub(crate) fn stored(channel: &str, client: &str, start: Start) -> Subscribe {
     Subscribe {
         subscribe_type_data: SubscribeType::EventsStore.into(),
         events_store_type_data: start.into(),

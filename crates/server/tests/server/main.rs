@@ -9,6 +9,7 @@ mod cluster_id;
 mod commits;
 mod connections;
 mod consume;
+mod cut_off;
 mod dead_letters;
 mod dependencies;
 mod events;

@@ -19,12 +19,13 @@ use tokio::time::sleep;
 use tonic::{Code, Request, Response, Status};
 
 use super::Channel;
+use super::batch::Batch;
 use super::generated_id::is_generated;
 use super::presence::{self, Presence, Subscribers};
 use super::subscription::Subscription;
 use crate::call;
 use crate::kubemq::message;
-use crate::kubemq::work::{AGAIN, How, Lease, Taken, WAIT, Work, shortened};
+use crate::kubemq::work::{AGAIN, Taken, WAIT, Work, shortened};
 use crate::leases::OnTheWay;
 use crate::receiving;
 use crate::refused;
@@ -46,11 +47,9 @@ struct Listening {
     work: Work,
     receive: Receive,
     channel: Channel,
-    /// Events that were received, each counted as unsent. The first one goes next.
-    ready: VecDeque<(Taken, Held)>,
-    /// Events that the transport has got. They are acked once it has sent them.
-    given: Vec<Lease>,
-    leases: OnTheWay,
+    /// Events that were acked as they were received, each counted as unsent. The first one goes next.
+    acked: VecDeque<(QueueMessage, Held)>,
+    leased: Batch,
     closing: Closing,
     share: Share,
     outbox: Outbox,
@@ -103,15 +102,14 @@ pub(in crate::kubemq) async fn serve(
         auto_ack: !is_stored,
         ..Receive::default()
     };
-    let (leases, outbox) = (OnTheWay::new(work.queue.handle.clone()), Outbox::default());
+    let (leases, outbox) = (OnTheWay::of_events(work.queue.handle.clone()), Outbox::default());
     let listening = Listening {
         closing: work.queue.closing(),
+        leased: Batch::new(work.clone(), leases.clone()),
         work,
         receive,
         channel,
-        ready: VecDeque::new(),
-        given: Vec::new(),
-        leases: leases.clone(),
+        acked: VecDeque::new(),
         share,
         outbox: outbox.clone(),
         ended: false,
@@ -149,8 +147,9 @@ impl Listening {
             return None;
         }
         loop {
-            if let Some(next) = self.ready.pop_front() {
-                return Some((Ok(self.give(next)), self));
+            if let Some((message, held)) = self.acked.pop_front().or_else(|| self.leased.next()) {
+                self.outbox.put(held);
+                return Some((Ok(event(&message.channel.clone(), message)), self));
             }
             let mut closing = self.closing.clone();
             let more = tokio::select! {
@@ -167,12 +166,7 @@ impl Listening {
 
     /// Waits for events.
     async fn more(&mut self) -> Result<(), Refusal> {
-        if !self.given.is_empty() {
-            self.leases.sent().await;
-            let (work, sent) = (self.work.clone(), std::mem::take(&mut self.given));
-            // This goes on if the client leaves now. It has them.
-            let _ = tokio::spawn(async move { work.settle_for_client(&sent, &How::Ack).await }).await;
-        }
+        self.leased.ack().await;
         // If the queue of a subscriber that listens is gone, its presence makes another one.
         let auto_create = !self.channel.is_stored;
         // Before entry format 12, an ack at once needs room for the largest answer. A lease needs it only for its own.
@@ -187,7 +181,11 @@ impl Listening {
                 for event in received.deliveries {
                     let taken = self.taken(event);
                     let held = self.share.hold_anyway(taken.message.encoded_len());
-                    self.ready.push_back((taken, held));
+                    if taken.lease.token.is_empty() {
+                        self.acked.push_back((taken.message, held));
+                    } else {
+                        self.leased.push(taken, held);
+                    }
                 }
             }
             Err(failed) if failed.lacks_room => {
@@ -218,31 +216,6 @@ impl Listening {
         }
         taken.message.channel = channel;
         taken
-    }
-
-    /// Gives an event to the transport.
-    fn give(&mut self, (Taken { lease, message, .. }, held): (Taken, Held)) -> EventReceive {
-        let event = event(&message.channel.clone(), message);
-        self.outbox.put(held);
-        // An event that was acked as it was received has no token.
-        if !lease.token.is_empty() {
-            self.leases.add([lease.token.clone()]);
-            self.given.push(lease);
-        }
-        event
-    }
-}
-
-impl Drop for Listening {
-    fn drop(&mut self) {
-        self.work.give_back(self.ready.iter().map(|(taken, _)| taken));
-        let sent: Vec<_> = self.given.drain(..).filter(|lease| self.leases.is_sent(&lease.token)).collect();
-        if !sent.is_empty()
-            && let Ok(runtime) = tokio::runtime::Handle::try_current()
-        {
-            let work = self.work.clone();
-            runtime.spawn(async move { work.settle_for_client(&sent, &How::Ack).await });
-        }
     }
 }
 
