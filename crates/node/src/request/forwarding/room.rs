@@ -35,9 +35,10 @@ impl FollowerRoom {
         self.unsent.load(Ordering::Relaxed) < FOLLOWER_BYTES
     }
 
-    /// Allows a poll only a small reply, until the next [`Self::pause`].
+    /// Allows a poll only a small reply, and no reserve, until the next [`Self::pause`].
     pub(super) fn keep_small(&self, call: u64) {
         self.paused.lock().entry(call).or_insert(limits::SMALL_ANSWER_BYTES);
+        self.no_reserve.lock().insert(call);
     }
 
     /// Pauses these polls, and resumes all others.

@@ -34,6 +34,7 @@ impl Pauses {
     pub(super) fn starts_small(&mut self, call: u64) -> bool {
         let lacks_room = self.rooms.get(&call).and_then(Weak::upgrade).is_some_and(|room| !room.fits(usize::MAX));
         self.paused.small_only.extend(lacks_room.then_some(call));
+        self.paused.no_reserve.extend(lacks_room.then_some(call));
         lacks_room
     }
 
@@ -107,6 +108,9 @@ mod tests {
             let (mut pauses, room, at_leader): (_, Room, Arc<FollowerRoom>) =
                 (Pauses::default(), TestRoom::with(bytes), Arc::default());
             pauses.watch(1, &room);
+            assert!(pauses.starts_small(1));
+            at_leader.keep_small(1);
+            assert!(!at_leader.of_poll(1, room.patience()).has_reserve());
             pauses.check();
             at_leader.pause(pauses.take_change().expect("a pause"));
             assert_eq!(at_leader.of_poll(1, room.patience()).has_reserve(), bytes > 0);
