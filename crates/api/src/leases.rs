@@ -25,9 +25,6 @@ use crate::stream::Outgoing;
 /// the last one.
 const PIECE: usize = 16 << 10;
 
-/// A frame of this size makes up for one of a single byte. The `h2` library ends a connection that brings it many tiny frames.
-const AMPLE_FRAME: usize = 512;
-
 /// With a request id or in another protocol, a reply that is cut off counts as a failure once its message has had so many deliveries
 /// without one. The message may be too large for the client or its proxy, and must become a dead letter in the end.
 pub(crate) const FREE_CUTS: u32 = 3;
@@ -50,8 +47,6 @@ impl fmt::Debug for OnTheWay {
 
 struct Leases {
     handle: Handle,
-    /// Whether they are acked once they are sent.
-    are_events: bool,
     unsent: Mutex<Unsent>,
     /// Wakes those that wait until all are sent.
     sent: Notify,
@@ -71,12 +66,7 @@ struct Unsent {
 impl OnTheWay {
     /// An empty list.
     pub(crate) fn new(handle: Handle) -> Self {
-        Self(Arc::new(Leases { handle, are_events: false, unsent: Mutex::default(), sent: Notify::new() }))
-    }
-
-    /// The same for leases that are acked once they are sent.
-    pub(crate) fn of_events(handle: Handle) -> Self {
-        Self(Arc::new(Leases { handle, are_events: true, unsent: Mutex::default(), sent: Notify::new() }))
+        Self(Arc::new(Leases { handle, unsent: Mutex::default(), sent: Notify::new() }))
     }
 
     /// Adds the leases of the next message.
@@ -101,13 +91,6 @@ impl OnTheWay {
         self.0.lock().singleton = Some(lease);
     }
 
-    /// Takes the leases of messages that are not sent. The caller settles them.
-    pub(crate) fn take_unsent(&self) -> Vec<Bytes> {
-        let tokens = std::mem::take(&mut self.0.lock().tokens);
-        self.0.sent.notify_waiters();
-        tokens
-    }
-
     /// Waits until all leases of messages that were added are sent.
     pub(crate) async fn sent(&self) {
         loop {
@@ -120,21 +103,16 @@ impl OnTheWay {
     }
 
     /// Ends a frame after each of the `responses` that has leases. tonic would join all that are ready, and a client could get the
-    /// first one whole while their frame counts as unsent. Tiny events still share a frame.
-    pub(crate) fn one_per_frame<T: prost::Message + 'static>(&self, mut responses: Outgoing<T>) -> Outgoing<T> {
-        let (leases, mut ends_frame, mut bytes) = (self.clone(), false, 0);
+    /// first one whole while their frame counts as unsent.
+    pub(crate) fn one_per_frame<T: 'static>(&self, mut responses: Outgoing<T>) -> Outgoing<T> {
+        let (leases, mut ends_frame) = (self.clone(), false);
         Box::pin(futures::stream::poll_fn(move |context| {
             if std::mem::take(&mut ends_frame) {
                 context.waker().wake_by_ref();
                 return Poll::Pending;
             }
             let next = ready!(responses.as_mut().poll_next(context));
-            let unsent = leases.0.lock().tokens.len();
-            ends_frame = unsent > 0;
-            if let Some(Ok(event)) = next.as_ref().filter(|_| ends_frame && leases.0.are_events) {
-                bytes = event.encoded_len() + if unsent > 1 { bytes } else { 0 };
-                ends_frame = bytes >= AMPLE_FRAME;
-            }
+            ends_frame = !leases.0.lock().tokens.is_empty();
             Poll::Ready(next)
         }))
     }
@@ -170,8 +148,7 @@ impl Drop for Leases {
 /// Wraps the body of a response, so that it keeps its leases until they are sent.
 pub(crate) fn keep(mut response: http::Response<Body>) -> http::Response<Body> {
     match response.extensions_mut().remove::<OnTheWay>() {
-        Some(leases) => response
-            .map(|body| Body::new(Sending { body, rest: Bytes::new(), has_left: false, ends_apart: false, leases })),
+        Some(leases) => response.map(|body| Body::new(Sending { body, rest: Bytes::new(), has_left: false, leases })),
         None => response,
     }
 }
@@ -183,8 +160,6 @@ struct Sending {
     rest: Bytes,
     /// Whether that frame had data. If so, it contains the leases that were added before it.
     has_left: bool,
-    /// Whether its last byte is a piece of its own. The transport takes a whole piece once the client's window has room for one byte.
-    ends_apart: bool,
     leases: OnTheWay,
 }
 
@@ -199,16 +174,13 @@ impl http_body::Body for Sending {
             }
             match ready!(Pin::new(&mut self.body).poll_frame(context)) {
                 Some(Ok(frame)) => match frame.into_data() {
-                    Ok(data) => {
-                        self.ends_apart = self.leases.0.are_events && data.len() >= AMPLE_FRAME;
-                        (self.rest, self.has_left) = (data, true);
-                    }
+                    Ok(data) => (self.rest, self.has_left) = (data, true),
                     Err(trailers) => return Poll::Ready(Some(Ok(trailers))),
                 },
                 other => return Poll::Ready(other),
             }
         }
-        let piece = self.rest.len().saturating_sub(usize::from(self.ends_apart)).clamp(1, PIECE).min(self.rest.len());
+        let piece = self.rest.len().min(PIECE);
         if piece == self.rest.len() {
             self.leases.0.lock().may_have_arrived = true;
         }

@@ -246,16 +246,6 @@ impl Handle {
         self.first().hints.singletons.watch(name)
     }
 
-    /// Counts as a receive in progress until it is dropped, so that a shutdown gives the caller a moment to settle its leases.
-    pub fn delay_shutdown(&self) -> impl Send + use<> {
-        Arc::clone(&self.first().receiving)
-    }
-
-    /// Waits for the first step of a shutdown, after which receives are refused.
-    pub async fn receives_closed(&self) {
-        self.first().forwarding.drained().await;
-    }
-
     /// Releases deliveries that did not reach their receiver, by their tokens. No failure is counted.
     pub fn give_back(&self, tokens: impl IntoIterator<Item = Bytes>) {
         self.with_groups(tokens).for_each(|(shared, token)| shared.releases.give_back([token]));

@@ -18,6 +18,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 const LOOK_CLOSELY_EVERY: Duration = Duration::from_millis(25);
 /// How often it reads its limit. Kubernetes can resize a running container.
 const LIMIT_EVERY: Duration = Duration::from_secs(2);
+/// It also reads its limit whenever it has grown by so many bytes.
+const LIMIT_GROWTH: usize = 8 << 20;
 /// Between two looks, clients may send one of so many parts of the memory that is left. A request is copied on its way to the log.
 const INTAKE_PARTS: usize = 4;
 /// What clients may send however little memory is left, in bytes: 10 MB/s.
@@ -36,9 +38,12 @@ pub(crate) async fn watch(ports: Ports) {
         if memory.limit() != Some(limit) {
             tracing::info!(limit_mib = limit >> 20, "the limits for clients follow this memory limit");
         }
-        let until = clock.now() + LIMIT_EVERY;
+        let (until, mut first_used) = (clock.now() + LIMIT_EVERY, None);
         while clock.now() < until {
             used = groups.used(root).unwrap_or(used);
+            if used.saturating_sub(*first_used.get_or_insert(used)) > LIMIT_GROWTH {
+                break;
+            }
             if Pressure::of(limit, used) > Pressure::Low {
                 // No client is refused for memory that is free. This fails only while the process stops.
                 let _ = spawn_blocking(release_free_memory).await;

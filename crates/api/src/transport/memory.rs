@@ -40,6 +40,8 @@ struct ServerCounters {
     used: AtomicUsize,
     /// Bytes of unsent answers that cost no other client its room: results, and what a client holds far beyond its limit.
     unsent_apart: AtomicUsize,
+    /// What clients held far beyond their limits at the last report. After the limit was lowered, not all of that is in `unsent_apart`.
+    far_beyond: AtomicUsize,
     /// Bytes of unsent answers.
     unsent: AtomicUsize,
     /// Bytes of unfinished requests.
@@ -113,6 +115,7 @@ impl Memory {
             limit: AtomicUsize::new(usize::MAX),
             used: AtomicUsize::new(0),
             unsent_apart: AtomicUsize::new(0),
+            far_beyond: AtomicUsize::new(0),
             unsent: AtomicUsize::new(0),
             partial: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
@@ -128,6 +131,7 @@ impl Memory {
     pub fn observe(&self, limit: usize, used: usize) {
         self.0.limit.store(limit, Ordering::Relaxed);
         self.0.used.store(used, Ordering::Relaxed);
+        self.0.far_beyond.store(self.far_beyond(limit), Ordering::Relaxed);
     }
 
     /// The limit that was last reported.
@@ -164,12 +168,13 @@ impl Memory {
 
     /// Bytes of unsent answers.
     pub fn unsent_bytes(&self) -> usize {
-        self.shared_unsent() + self.0.unsent_apart.load(Ordering::Relaxed)
+        self.0.unsent.load(Ordering::Relaxed) + self.0.unsent_apart.load(Ordering::Relaxed)
     }
 
     /// Those among them that count against the node's limit.
     fn shared_unsent(&self) -> usize {
-        self.0.unsent.load(Ordering::Relaxed)
+        let within = self.unsent_bytes().saturating_sub(self.0.far_beyond.load(Ordering::Relaxed));
+        self.0.unsent.load(Ordering::Relaxed).min(within)
     }
 
     /// Bytes of unfinished requests.

@@ -12,7 +12,6 @@ use tonic::Streaming;
 use tonic::transport::Channel;
 
 use crate::harness::*;
-use crate::http::page;
 use crate::{events, raw};
 
 const SUBSCRIBER: &str = "orders:client:mail";
@@ -77,8 +76,8 @@ async fn a_message_that_is_always_cut_off_begins_to_fail() {
     server.stop().await;
 }
 
-/// A subscriber that has read none of twenty stored events. Its window holds seven, and a part of the eighth.
-async fn stalled_subscriber(server: &Server) -> Streaming<EventReceive> {
+/// A subscriber that does not read its stored events. Its window holds seven, and a part of the eighth.
+async fn stalled_subscriber(server: &Server, count: u8) -> Streaming<EventReceive> {
     let (mut client, mut admin) = (KubemqClient::new(narrow(server).await), server.admin().await);
     let subscribed = client.subscribe_to_events(events::stored("orders", "mail", EventsStoreType::StartNewOnly)).await;
     let stream = subscribed.expect("a stream").into_inner();
@@ -90,38 +89,47 @@ async fn stalled_subscriber(server: &Server) -> Streaming<EventReceive> {
         })
         .await
         .expect("a pause");
-    for _ in 0..20 {
-        let event = Event { channel: "orders".into(), body: vec![0; 9_000].into(), store: true, ..Default::default() };
+    let settings =
+        Some(v1::QueueSettings { lease: Some(prost_types::Duration { seconds: 4, nanos: 0 }), ..Default::default() });
+    admin
+        .update_queue(v1::UpdateQueueRequest { queue: SUBSCRIBER.into(), settings, ..Default::default() })
+        .await
+        .expect("a shorter lease");
+    for number in 0..count {
+        let event =
+            Event { channel: "orders".into(), body: vec![number; 9_000].into(), store: true, ..Default::default() };
         assert!(client.send_event(event).await.expect("an answer").into_inner().sent);
     }
     admin
         .resume_queue(v1::ResumeQueueRequest { queue: SUBSCRIBER.into(), ..Default::default() })
         .await
         .expect("a resume");
-    let unsent = async || page(&server.http()).await.value("ticketrail_grpc_unsent_bytes", &[]);
-    until_async("the window is full", async || unsent().await.is_some_and(|bytes| (bytes / 9_000.0) as u32 == 13))
-        .await;
+    until_async("they are leased", async || stats(server, SUBSCRIBER).await.delivered > 0).await;
     stream
 }
 
 #[tokio::test]
-async fn a_disconnect_acks_just_the_stored_events_that_were_sent_whole() {
+async fn a_disconnect_releases_the_whole_batch_of_stored_events_in_its_order() {
     let server = Server::start().await;
-    drop(stalled_subscriber(&server).await);
-    until_async("the leases have ended", async || stats(&server, SUBSCRIBER).await.leased == 0).await;
-    let stats = stats(&server, SUBSCRIBER).await;
-    assert_eq!((stats.acked, stats.ready), (7, 13));
+    drop(stalled_subscriber(&server, 20).await);
+    until_async("all are ready", async || stats(&server, SUBSCRIBER).await.ready == 20).await;
+    let again = take(&mut server.queues().await, SUBSCRIBER, 20).await;
+    assert_eq!(again.iter().map(|one| body(one)[0]).collect::<Vec<_>>(), Vec::from_iter(0..20));
     server.stop().await;
 }
 
 #[tokio::test]
-async fn a_shutdown_acks_the_stored_events_that_were_sent() {
+async fn stored_events_in_the_buffers_of_the_node_stay_leased_until_they_are_read() {
     let server = Server::start().await;
-    let _stream = stalled_subscriber(&server).await;
-    let dir = server.stop().await;
-    let config = config(dir.path());
-    let server = Server::start_in(dir, config).await;
-    let stats = stats(&server, SUBSCRIBER).await;
-    assert_eq!((stats.acked, stats.ready), (7, 13));
+    let mut stream = stalled_subscriber(&server, 8).await;
+    // A later lease of the same length expires meanwhile.
+    send(&mut server.queues().await, "orders", &[&"x".repeat(200_000)]).await;
+    cut(&server, Some(1)).await;
+    let waiting = stats(&server, SUBSCRIBER).await;
+    assert_eq!((waiting.acked, waiting.failed, waiting.leased), (0, 0, 8));
+    for _ in 0..8 {
+        stream.message().await.expect("an event");
+    }
+    until_async("all are acked", async || stats(&server, SUBSCRIBER).await.acked == 8).await;
     server.stop().await;
 }

@@ -1,89 +1,87 @@
-//! The leased events of one receive, until they are acked or released.
-//!
-//! Nothing polls the stream of a subscriber that does not read. So a task settles what is left when the stream or the server ends.
+//! The leased events of one receive, until they have been written to the subscriber's connection.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
+use std::time::Duration;
 
-use parking_lot::Mutex;
-use ticketrail_proto::kubemq::QueueMessage;
-use tokio::sync::oneshot;
+use tokio::sync::watch;
+use tokio::task::{JoinSet, yield_now};
+use tokio::time::{sleep, timeout};
 
 use crate::kubemq::work::{How, Lease, Taken, Work};
 use crate::leases::OnTheWay;
-use crate::transport::Held;
 
-/// The unsettled events of a subscriber.
+/// Events that leave the transport's buffers within this time count as written even if their stream ends then. A subscriber may
+/// disconnect as soon as it has its last event.
+const PROMPT: Duration = Duration::from_millis(20);
+/// The least time between two extensions.
+const SHORTEST_RENEWAL: Duration = Duration::from_millis(250);
+
+/// Dropping it releases all its events, in their order: some that the transport has taken may still be in its buffers.
 pub(super) struct Batch {
     work: Work,
-    leases: OnTheWay,
-    /// `None`: the server shuts down.
-    events: Arc<Mutex<Option<Events>>>,
-    _alive: oneshot::Sender<()>,
-}
-
-#[derive(Default)]
-struct Events {
-    /// Each counts as unsent. The first one goes next.
-    ready: VecDeque<(Taken, Held)>,
-    /// Those that the transport has got.
-    given: Vec<Lease>,
+    leases: Vec<Lease>,
+    on_the_way: OnTheWay,
+    /// Has a receiver for each event that is still in a buffer.
+    buffered: watch::Sender<()>,
+    /// A task, because nothing polls the stream of a subscriber that is behind.
+    _renewal: JoinSet<()>,
 }
 
 impl Batch {
-    pub(super) fn new(work: Work, leases: OnTheWay) -> Self {
-        let (events, (alive, dropped)) = (Arc::new(Mutex::new(Some(Events::default()))), oneshot::channel());
-        let batch = Self { work: work.clone(), leases: leases.clone(), events: events.clone(), _alive: alive };
-        tokio::spawn(async move {
-            let handle = &work.queue.handle;
-            let _delay = handle.delay_shutdown();
-            tokio::select! {
-                _ = dropped => {}
-                () = handle.receives_closed() => {}
+    /// `None`: these events have no leases.
+    pub(super) fn of(events: &[Taken], work: &Work, on_the_way: &OnTheWay) -> Option<Self> {
+        let first = events.first().filter(|event| !event.lease.token.is_empty())?;
+        let every = Duration::from_millis(first.remaining_ms / 4).max(SHORTEST_RENEWAL);
+        let leases: Vec<_> = events.iter().map(|event| event.lease.clone()).collect();
+        let _renewal = JoinSet::from_iter([renew(work.clone(), leases.clone(), every)]);
+        Some(Self {
+            work: work.clone(),
+            leases,
+            on_the_way: on_the_way.clone(),
+            buffered: watch::Sender::new(()),
+            _renewal,
+        })
+    }
+
+    /// To be kept with the bytes of each event.
+    pub(super) fn marker(&self) -> watch::Receiver<()> {
+        self.buffered.subscribe()
+    }
+
+    /// Acks the events once they are written. The transport must have all of them, and must be what polls this.
+    pub(super) async fn ack_when_written(self) {
+        self.on_the_way.sent().await;
+        // These tasks go on if the client leaves.
+        let late = tokio::spawn(async move {
+            if timeout(PROMPT, self.buffered.closed()).await.is_err() {
+                return Some(self);
             }
-            let Events { ready, mut given } = events.lock().take().unwrap_or_default();
-            let unsent = leases.take_unsent();
-            given.retain(|lease| !unsent.contains(&lease.token));
-            handle.give_back(unsent);
-            work.give_back(ready.iter().map(|(taken, _)| taken));
-            drop(ready);
-            // Boxed, because this task waits for as long as its subscriber listens.
-            Box::pin(work.settle_for_client(&given, &How::Ack)).await;
+            self.ack().await;
+            None
         });
-        batch
-    }
-
-    /// Adds an event that was received.
-    pub(super) fn push(&self, taken: Taken, held: Held) {
-        match &mut *self.events.lock() {
-            Some(events) => events.ready.push_back((taken, held)),
-            None => self.work.give_back([&taken]),
+        if let Ok(Some(batch)) = late.await {
+            batch.buffered.closed().await;
+            // The transport also drops the bytes of a stream that has ended, but does not poll that again.
+            yield_now().await;
+            let _ = tokio::spawn(batch.ack()).await;
         }
     }
 
-    /// The next event for the transport.
-    pub(super) fn next(&self) -> Option<(QueueMessage, Held)> {
-        let mut events = self.events.lock();
-        let Events { ready, given } = events.as_mut()?;
-        let (Taken { lease, message, .. }, held) = ready.pop_front()?;
-        self.leases.add([lease.token.clone()]);
-        given.push(lease);
-        Some((message, held))
+    async fn ack(mut self) {
+        self.work.settle_for_client(&std::mem::take(&mut self.leases), &How::Ack).await;
     }
+}
 
-    /// Acks the events that the transport has got, once it has sent them.
-    pub(super) async fn ack(&self) {
-        self.leases.sent().await;
-        let delay = self.work.queue.handle.delay_shutdown();
-        let sent = self.events.lock().as_mut().map(|events| std::mem::take(&mut events.given)).unwrap_or_default();
-        if !sent.is_empty() {
-            let work = self.work.clone();
-            // This goes on if the client leaves now. It has them.
-            let _ = tokio::spawn(async move {
-                work.settle_for_client(&sent, &How::Ack).await;
-                drop(delay);
-            })
-            .await;
-        }
+impl Drop for Batch {
+    fn drop(&mut self) {
+        // Otherwise those would be released twice.
+        self.on_the_way.mark_sent();
+        self.work.queue.handle.give_back(self.leases.drain(..).map(|lease| lease.token));
+    }
+}
+
+async fn renew(work: Work, leases: Vec<Lease>, every: Duration) {
+    loop {
+        sleep(every).await;
+        work.settle_for_client(&leases, &How::Extend(0)).await;
     }
 }

@@ -47,9 +47,11 @@ struct Listening {
     work: Work,
     receive: Receive,
     channel: Channel,
-    /// Events that were acked as they were received, each counted as unsent. The first one goes next.
-    acked: VecDeque<(QueueMessage, Held)>,
-    leased: Batch,
+    /// Events that were received, each counted as unsent. The first one goes next.
+    ready: VecDeque<(Taken, Held)>,
+    /// The leases of the last receive.
+    batch: Option<Batch>,
+    leases: OnTheWay,
     closing: Closing,
     share: Share,
     outbox: Outbox,
@@ -102,14 +104,15 @@ pub(in crate::kubemq) async fn serve(
         auto_ack: !is_stored,
         ..Receive::default()
     };
-    let (leases, outbox) = (OnTheWay::of_events(work.queue.handle.clone()), Outbox::default());
+    let (leases, outbox) = (OnTheWay::new(work.queue.handle.clone()), Outbox::default());
     let listening = Listening {
         closing: work.queue.closing(),
-        leased: Batch::new(work.clone(), leases.clone()),
         work,
         receive,
         channel,
-        acked: VecDeque::new(),
+        ready: VecDeque::new(),
+        batch: None,
+        leases: leases.clone(),
         share,
         outbox: outbox.clone(),
         ended: false,
@@ -117,7 +120,7 @@ pub(in crate::kubemq) async fn serve(
         _receiving: receiving,
         _presence: presence,
     };
-    let outgoing: Outgoing<EventReceive> = leases.one_per_frame(Box::pin(unfold(listening, Listening::next)));
+    let outgoing: Outgoing<EventReceive> = Box::pin(unfold(listening, Listening::next));
     let mut response = leases.leave_with(Response::new(outgoing));
     response.extensions_mut().insert(outbox);
     Ok(response)
@@ -147,9 +150,8 @@ impl Listening {
             return None;
         }
         loop {
-            if let Some((message, held)) = self.acked.pop_front().or_else(|| self.leased.next()) {
-                self.outbox.put(held);
-                return Some((Ok(event(&message.channel.clone(), message)), self));
+            if let Some(next) = self.ready.pop_front() {
+                return Some((Ok(self.give(next)), self));
             }
             let mut closing = self.closing.clone();
             let more = tokio::select! {
@@ -166,7 +168,9 @@ impl Listening {
 
     /// Waits for events.
     async fn more(&mut self) -> Result<(), Refusal> {
-        self.leased.ack().await;
+        if let Some(batch) = self.batch.take() {
+            batch.ack_when_written().await;
+        }
         // If the queue of a subscriber that listens is gone, its presence makes another one.
         let auto_create = !self.channel.is_stored;
         // Before entry format 12, an ack at once needs room for the largest answer. A lease needs it only for its own.
@@ -178,14 +182,14 @@ impl Listening {
         match receiving::with_patience(handle, &self.share, call, patience).await {
             Ok(received) => {
                 self.refusals = 0;
-                for event in received.deliveries {
-                    let taken = self.taken(event);
-                    let held = self.share.hold_anyway(taken.message.encoded_len());
-                    if taken.lease.token.is_empty() {
-                        self.acked.push_back((taken.message, held));
-                    } else {
-                        self.leased.push(taken, held);
-                    }
+                let events: Vec<_> = received.deliveries.into_iter().map(|event| self.taken(event)).collect();
+                self.batch = Batch::of(&events, &self.work, &self.leases);
+                for taken in events {
+                    let held = self
+                        .share
+                        .hold_anyway(taken.message.encoded_len())
+                        .marked(self.batch.as_ref().map(Batch::marker));
+                    self.ready.push_back((taken, held));
                 }
             }
             Err(failed) if failed.lacks_room => {
@@ -216,6 +220,14 @@ impl Listening {
         }
         taken.message.channel = channel;
         taken
+    }
+
+    /// Gives an event to the transport.
+    fn give(&mut self, (Taken { lease, message, .. }, held): (Taken, Held)) -> EventReceive {
+        let event = event(&message.channel.clone(), message);
+        self.outbox.put(held);
+        self.leases.add([lease.token]);
+        event
     }
 }
 

@@ -1,15 +1,29 @@
 //! Answers that count against their client until they are sent.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ticketrail_core::limits;
+use tokio::sync::watch;
 use tonic::Response;
 
-use super::{Connection, Pressure, Share};
+use super::{Buffers, Connection, Memory, Pressure, Share};
 use crate::status::Refusal;
+
+impl Memory {
+    /// The bytes of unsent answers that clients hold far beyond their parts of this memory limit.
+    pub(super) fn far_beyond(&self, limit: usize) -> usize {
+        let most = Buffers { limit, used: 0 }.unsent().of_requester / 2 * 3;
+        if self.unsent_bytes() <= most {
+            return 0;
+        }
+        // Collected, because dropping a requester takes the lock.
+        let requesters: Vec<_> = self.0.requesters.lock().values().filter_map(Weak::upgrade).collect();
+        requesters.iter().map(|requester| requester.unsent.load(Ordering::Relaxed).saturating_sub(most)).sum()
+    }
+}
 
 impl Share {
     /// Counts an answer of this size until it is sent. `None`: there is no room for it.
@@ -25,7 +39,7 @@ impl Share {
 
     /// The same for an answer that cannot be undone, so it ignores the limit.
     pub(crate) fn hold_anyway(&self, bytes: usize) -> Held {
-        let held = Held { share: self.clone(), bytes, is_apart: self.is_far_beyond() };
+        let held = Held { share: self.clone(), bytes, is_apart: self.is_far_beyond(), marker: None };
         for unsent in held.counters() {
             unsent.fetch_add(bytes, Ordering::Relaxed);
         }
@@ -55,12 +69,19 @@ pub(crate) struct Held {
     share: Share,
     bytes: usize,
     is_apart: bool,
+    marker: Option<watch::Receiver<()>>,
 }
 
 impl Held {
     fn counters(&self) -> [&AtomicUsize; 3] {
         let Connection { all, own, .. } = &*self.share.0;
         [&own.unsent, &self.share.1.unsent, if self.is_apart { &all.0.unsent_apart } else { &all.0.unsent }]
+    }
+
+    /// Keeps a `marker` for as long as the answer counts.
+    pub(crate) fn marked(mut self, marker: Option<watch::Receiver<()>>) -> Self {
+        self.marker = marker;
+        self
     }
 
     /// Attaches this to its answer.

@@ -198,3 +198,14 @@ fn the_reserve_is_bounded_and_leaves_room_for_a_client_that_has_read_everything(
         assert!((96..=171).contains(&unread.len()) && connect(99).fits(usize::MAX), "{hosts}: {}", unread.len());
     }
 }
+
+#[test]
+fn after_the_limit_is_lowered_one_client_does_not_hold_the_room_of_all() {
+    let memory = Memory::default();
+    memory.observe(4 << 30, 0);
+    let connect = |host| memory.share(Some([10, 0, 0, host].into()));
+    let _unread: Vec<_> = (0..900).map_while(|_| connect(1).hold(1 << 20)).collect();
+    memory.observe(768 << 20, 450 << 20);
+    assert_eq!(memory.unsent_bytes(), 384 << 20);
+    assert_eq!([1, 2].map(|host| connect(host).fits(usize::MAX)), [false, true]);
+}
