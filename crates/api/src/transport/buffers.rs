@@ -50,6 +50,13 @@ pub(super) struct Buffer {
     pub(super) of_all: usize,
 }
 
+impl Buffer {
+    /// What one requester may hold with what its light connections add.
+    pub(super) fn ceiling_of_requester(self) -> usize {
+        self.of_requester / 2 * 3
+    }
+}
+
 impl Buffers {
     pub(super) fn pressure(self) -> Pressure {
         Pressure::of(self.limit, self.used)

@@ -370,7 +370,7 @@ impl Share {
         let (all, most) = (self.0.all.shared_unsent(), self.0.all.buffers().unsent());
         match self.1.unsent.load(Ordering::Relaxed) {
             0..=limits::SMALL_ANSWER_BYTES => all < most.of_all * 3,
-            own => own < most.of_requester / 2 * 3 && all < most.of_all / 2 * 3,
+            own => own < most.ceiling_of_requester() && all < most.of_all / 2 * 3,
         }
     }
 

@@ -87,8 +87,11 @@ impl LeaseReleases {
             return None;
         }
         let (unseen, awaits_repeat) = (self.has_node_releases(), id.is_some_and(|id| self.in_flight.has(&id)));
+        if awaits_repeat && !unseen {
+            return None;
+        }
         let tokens = self.tokens_of(id, handles);
-        if tokens.is_empty() || (awaits_repeat && !unseen) {
+        if tokens.is_empty() {
             return None;
         }
         tracing::debug!(count = tokens.len(), "releases the leases of a receiver that has gone");
@@ -231,7 +234,7 @@ impl LeaseReleases {
 
 /// Whether `apply` knows which leases were repeated, and which were never seen.
 pub(crate) fn has_node_releases(state: &dyn AppliedState) -> bool {
-    state.clock().is_ok_and(|clock| Feature::NodeReleases.is_in(clock.entry_format))
+    state.clock().is_ok_and(|clock| clock.has(Feature::NodeReleases))
 }
 
 fn commit(releases: impl IntoIterator<Item = (Bytes, Release)>) -> Command {

@@ -14,7 +14,7 @@ const REMEMBERED: usize = 50_000;
 /// Whether the replies to an entry that is applied to `view` have repeats that the state does not count.
 pub(super) fn has_uncounted_repeats(view: &dyn View, replies: &[Result<Reply, Rejection>]) -> Result<bool, Fault> {
     Ok(replies.iter().flatten().any(|reply| reply.replayed)
-        && !matches!(answer(view, &Query::Clock)?, Answer::Clock(clock) if Feature::NodeReleases.is_in(clock.entry_format)))
+        && !matches!(answer(view, &Query::Clock)?, Answer::Clock(clock) if clock.has(Feature::NodeReleases)))
 }
 
 /// Queues and sequence numbers, in a newer and an older generation.

@@ -12,6 +12,7 @@ use tonic::Streaming;
 use tonic::transport::Channel;
 
 use crate::harness::*;
+use crate::whole::stats;
 use crate::{events, raw};
 
 const SUBSCRIBER: &str = "orders:client:mail";
@@ -19,12 +20,6 @@ const SUBSCRIBER: &str = "orders:client:mail";
 async fn narrow(server: &Server) -> Channel {
     let endpoint = Channel::from_shared(format!("http://{}", server.address)).expect("an address");
     endpoint.initial_stream_window_size(64 << 10).connect().await.expect("a connection")
-}
-
-async fn stats(server: &Server, queue: &str) -> v1::QueueStats {
-    let request = v1::GetQueueRequest { queue: queue.into(), ..Default::default() };
-    let queue = server.admin().await.get_queue(request).await.expect("a queue").into_inner().queue;
-    queue.and_then(|queue| queue.stats).expect("counters")
 }
 
 /// Receives from `orders`, and leaves when the reply begins.

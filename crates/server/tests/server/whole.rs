@@ -32,7 +32,7 @@ async fn show(server: &Server, queue: &str) -> v1::QueueInfo {
     server.admin().await.get_queue(get).await.expect("a queue").into_inner().queue.expect("a queue")
 }
 
-async fn stats(server: &Server, queue: &str) -> v1::QueueStats {
+pub(crate) async fn stats(server: &Server, queue: &str) -> v1::QueueStats {
     show(server, queue).await.stats.expect("figures")
 }
 

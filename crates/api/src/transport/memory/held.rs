@@ -15,7 +15,7 @@ use crate::status::Refusal;
 impl Memory {
     /// The bytes of unsent answers that clients hold far beyond their parts of this memory limit.
     pub(super) fn far_beyond(&self, limit: usize) -> usize {
-        let most = Buffers { limit, used: 0 }.unsent().of_requester / 2 * 3;
+        let most = Buffers { limit, used: 0 }.unsent().ceiling_of_requester();
         if self.unsent_bytes() <= most {
             return 0;
         }
@@ -47,7 +47,7 @@ impl Share {
     }
 
     fn is_far_beyond(&self) -> bool {
-        self.1.unsent.load(Ordering::Relaxed) >= self.0.all.buffers().unsent().of_requester / 2 * 3
+        self.1.unsent.load(Ordering::Relaxed) >= self.0.all.buffers().unsent().ceiling_of_requester()
     }
 
     /// Whether the node can spare the memory for an answer beyond the limits, and still serve the clients that have read everything.
