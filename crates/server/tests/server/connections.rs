@@ -53,6 +53,8 @@ async fn a_connection_without_calls_ends_and_its_client_comes_back() {
         figure(&server, "ticketrail_connections_closed_total", &ended).await >= 1.0
     })
     .await;
+    // The count rises before GOAWAY is sent, and tonic cancels a call that begins between that frame and the end of the connection.
+    until_async("its socket is closed", async || figure(&server, "ticketrail_connections", &[]).await <= 1.0).await;
     // A client that was told to go away connects anew by itself.
     send(&mut client, "later", &["b"]).await;
     assert_eq!(parked.await.expect("no panic"), 1, "a receive that waits is a call");
