@@ -46,6 +46,7 @@ use ticketrail_proto::kubemq::{
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
+pub use self::events::batch::Written;
 use self::events::presence::Subscribers;
 use self::spent::SpentStreams;
 use self::transaction::Transactions;
@@ -88,6 +89,11 @@ impl KubemqApi {
     /// other streams than those that received them.
     pub fn with(&self, queue: QueueApi) -> Self {
         Self { queue, ..self.clone() }
+    }
+
+    /// Ends the streams of stored events, and waits until their leases are settled. Call it before the node stops.
+    pub async fn finish_events(&self) {
+        self.subscribers.batches.finish().await;
     }
 
     fn work(&self) -> Work {

@@ -14,7 +14,6 @@ use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use ticketrail_core::reply::SingletonLease;
 use ticketrail_node::Handle;
-use tokio::sync::Notify;
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::{Response, Status};
@@ -48,8 +47,6 @@ impl fmt::Debug for OnTheWay {
 struct Leases {
     handle: Handle,
     unsent: Mutex<Unsent>,
-    /// Wakes those that wait until all are sent.
-    sent: Notify,
 }
 
 #[derive(Default)]
@@ -66,7 +63,7 @@ struct Unsent {
 impl OnTheWay {
     /// An empty list.
     pub(crate) fn new(handle: Handle) -> Self {
-        Self(Arc::new(Leases { handle, unsent: Mutex::default(), sent: Notify::new() }))
+        Self(Arc::new(Leases { handle, unsent: Mutex::default() }))
     }
 
     /// Adds the leases of the next message.
@@ -83,23 +80,11 @@ impl OnTheWay {
     /// Notes that the client may have all that were added.
     pub fn mark_sent(&self) {
         *self.0.lock() = Unsent::default();
-        self.0.sent.notify_waiters();
     }
 
     /// Adds the lease of a singleton.
     pub(crate) fn add_singleton(&self, lease: SingletonLease) {
         self.0.lock().singleton = Some(lease);
-    }
-
-    /// Waits until all leases of messages that were added are sent.
-    pub(crate) async fn sent(&self) {
-        loop {
-            let sent = self.0.sent.notified();
-            if self.0.lock().tokens.is_empty() {
-                return;
-            }
-            sent.await;
-        }
     }
 
     /// Ends a frame after each of the `responses` that has leases. tonic would join all that are ready, and a client could get the

@@ -1,5 +1,9 @@
 //! The gRPC port and its services.
 
+mod framing;
+mod trailers;
+mod written;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,8 +35,9 @@ use tonic::service::Routes;
 use tonic::transport::server::Connected;
 use tower::{Layer as _, ServiceExt as _};
 
+use self::trailers::{NeedsTrailers, OpenResponses};
 use crate::config::Config;
-use crate::connections::{CallSet, Ending, Io, until_closed};
+use crate::connections::{CallSet, Ending, Io, Whence, until_closed};
 use crate::health::Health;
 use crate::json::Grpc;
 use crate::metrics::calls::{Calls, CountCalls, Counted};
@@ -57,6 +62,8 @@ pub(crate) const HEAD_BYTES: u32 = 128 << 10;
 const REFUSED_CALLS: usize = 1_024;
 /// The largest request of KEDA's, in bytes. It is read before the caller is known.
 const TRIGGER_BYTES: usize = 64 << 10;
+/// The events of this call count as received once they are written.
+const SUBSCRIBE_TO_EVENTS: &str = "/kubemq.kubemq/SubscribeToEvents";
 /// The services of this package are on the port between peers.
 const PEER_PACKAGE: &str = "ticketrail.raft.v1";
 
@@ -71,7 +78,11 @@ pub(crate) struct Windows {
 
 /// All services, below the limits and counters that every call passes.
 #[derive(Clone)]
-pub(crate) struct Services(Counted<NamesCluster<Transport<Routes>>>);
+pub(crate) struct Services {
+    routes: Counted<NamesCluster<Transport<Routes>>>,
+    pub(crate) kubemq: KubemqApi,
+    is_cut_off: watch::Sender<bool>,
+}
 
 impl Services {
     /// Serves one connection until it closes. After `ending`, it finishes the calls in progress and then closes.
@@ -79,12 +90,31 @@ impl Services {
     where
         C: Io + Connected<ConnectInfo: Clone + Send + Sync>,
     {
-        let whence = connection.connect_info();
-        answer_all(connection, ending, move |mut request| {
+        let (whence, needs_trailers) = (connection.connect_info(), NeedsTrailers::default());
+        let mut connection = OpenResponses::new(Box::new(connection), needs_trailers.clone());
+        let answer: Answer = Box::new(move |mut request| {
+            needs_trailers.learn_from(request.headers());
             request.extensions_mut().insert(whence.clone());
-            self.0.clone().oneshot(request.map(Body::new)).map(|Ok(answer)| answer.map(Body::new))
-        })
-        .await;
+            if request.uri().path() == SUBSCRIBE_TO_EVENTS
+                && let Some(whence) = request.extensions().get::<Whence>()
+            {
+                whence.shorten_buffer();
+            }
+            self.routes.clone().oneshot(request.map(Body::new)).map(|Ok(answer)| answer.map(Body::new)).boxed()
+        });
+        let mut is_cut_off = self.is_cut_off.subscribe();
+        tokio::select! {
+            () = answer_boxed(WINDOWS, &mut connection, ending, answer) => return,
+            _ = is_cut_off.wait_for(|is_cut_off| *is_cut_off) => {}
+        }
+        if let Err(error) = connection.end().await {
+            tracing::debug!(%error, "a connection has failed");
+        }
+    }
+
+    /// Ends all calls in progress, and closes their connections.
+    pub(crate) fn cut_off(&self) {
+        self.is_cut_off.send_replace(true);
     }
 }
 
@@ -102,25 +132,25 @@ pub(crate) async fn answer_all<F>(
 /// The same with other windows than those of clients.
 pub(crate) async fn answer_within<F>(
     windows: Windows,
-    connection: impl Io,
+    mut connection: impl Io,
     ending: Ending,
     answer: impl Fn(http::Request<Incoming>) -> F + Send + 'static,
 ) where
     F: Future<Output = http::Response<Body>> + Send + 'static,
 {
-    answer_boxed(windows, Box::new(connection), ending, Box::new(move |request| answer(request).boxed())).await;
+    answer_boxed(windows, &mut connection, ending, Box::new(move |request| answer(request).boxed())).await;
 }
 
 type Answer = Box<dyn Fn(http::Request<Incoming>) -> BoxFuture<'static, http::Response<Body>> + Send>;
 
 /// Not generic, so that HTTP/2 is compiled once for all ports and all kinds of connection.
-async fn answer_boxed(windows: Windows, connection: Box<dyn Io>, ending: Ending, answer: Answer) {
+async fn answer_boxed(windows: Windows, connection: &mut dyn Io, ending: Ending, answer: Answer) {
     let calls = CallSet::new();
     let beside = calls.clone();
     let spawner = Spawner::new(move |work| beside.execute(work));
     let service = service_fn(move |mut request: http::Request<Incoming>| {
         request.extensions_mut().insert(spawner.clone());
-        answer(request).never_error()
+        answer(request).map(written::count).never_error()
     });
     let serving = http2::Builder::new(calls.clone())
         .timer(TokioTimer::new())
@@ -219,11 +249,12 @@ pub(crate) async fn services(
     }
     // KEDA sends its token in the request, so this service identifies the caller itself.
     let scaler = ScalerApi::new(handle.clone(), access.clone(), streams.closing);
+    let of_all = kubemq.clone();
     // KubeMQ's clients know no leader.
     routes
         .add_service(limited!(ExternalScalerServer::new(scaler)).max_decoding_message_size(TRIGGER_BYTES))
         .add_service(ForClient::new(handle.clone(), access, move |node| {
-            limited!(KubemqServer::new(kubemq.with(queue(node))))
+            limited!(KubemqServer::new(of_all.with(queue(node))))
         }))
         .add_service(health_service);
     if config.reflection {
@@ -242,5 +273,5 @@ pub(crate) async fn services(
     }
     let counted = CountCalls(calls).layer(NamesCluster::new(transport.layer(routes.routes().prepare()), &handle));
     let for_json = counted.clone().map_response(|answer: http::Response<_>| answer.map(Body::new)).boxed_clone();
-    Ok((Services(counted), health, for_json))
+    Ok((Services { routes: counted, kubemq, is_cut_off: watch::Sender::new(false) }, health, for_json))
 }

@@ -36,10 +36,12 @@ use crate::{access, grpc, listen, memory, peers, storage, tls};
 
 /// The most time for stopping the node: draining, and flushing 64 MiB to a slow disk.
 const NODE_STOP: Duration = Duration::from_secs(17);
-/// How much of that time the console gets to store the tokens that it is renewing.
+/// How much of that time the console gets to store the tokens that it is renewing, and KubeMQ subscribers to have their events settled.
 const RENEWALS: Duration = Duration::from_secs(3);
 /// How long a client may take to close a call that has its answer, after the node has stopped.
 const HANG_UP: Duration = Duration::from_secs(3);
+/// The last part of that time, in which calls are cut off and only their last bytes are sent.
+const LINGER: Duration = Duration::from_secs(1);
 
 /// What stands between clients and the services.
 pub(crate) struct Guards {
@@ -288,6 +290,7 @@ fn node_config(config: &Config, identity: &Identity) -> NodeConfig {
 
 /// The running gRPC server.
 struct Serving {
+    services: grpc::Services,
     health: Health,
     follower: AbortHandle,
     closing: watch::Sender<bool>,
@@ -315,9 +318,10 @@ async fn serve(
         // A dropped sender also means stop.
         let _ = hung_up.await;
     };
+    let served = services.clone();
     let server =
         tokio::spawn(connections::each(incoming, overflow.handle.clone(), hung_up, move |connection, mut ending| {
-            let (services, tls) = (services.clone(), tls.clone());
+            let (services, tls) = (served.clone(), tls.clone());
             async move {
                 let Some(tls) = tls else { return services.serve(connection, ending).await };
                 if let Some(encrypted) = tls.accept(connection, Protocol::Http2, &mut ending).await {
@@ -325,7 +329,7 @@ async fn serve(
                 }
             }
         }));
-    Ok(Serving { health, follower, closing, hang_up, server, ended: false })
+    Ok(Serving { services, health, follower, closing, hang_up, server, ended: false })
 }
 
 /// Waits until the node serves clients, then announces it.
@@ -388,12 +392,12 @@ async fn until_stopped(
 
 /// Stops gracefully: reports "not ready", ends the receives and the streams, drains and flushes the node, and closes the connections.
 async fn stop(node: Node, serving: Serving, renewals: &watch::Sender<()>) -> anyhow::Result<()> {
-    let Serving { health, follower, closing, hang_up, mut server, ended } = serving;
+    let Serving { services, health, follower, closing, hang_up, mut server, ended } = serving;
     follower.abort();
     health.stop().await;
     let stopping = async {
         // A renewal that takes longer may cost one person a sign-in.
-        let _ = timeout(RENEWALS, renewals.closed()).await;
+        let _ = timeout(RENEWALS, futures::future::join(renewals.closed(), services.kubemq.finish_events())).await;
         node.finish_receives().await;
         // Streams end before the node, so that the requests that they have read can still be done.
         closing.send_replace(true);
@@ -408,8 +412,10 @@ async fn stop(node: Node, serving: Serving, renewals: &watch::Sender<()>) -> any
     health.end().await;
     // This fails only if the server has ended already.
     let _ = hang_up.send(());
-    if !ended && timeout(HANG_UP, &mut server).await.is_err() {
+    if !ended && timeout(HANG_UP.saturating_sub(LINGER), &mut server).await.is_err() {
         tracing::warn!("clients did not disconnect in time: closing their connections");
+        services.cut_off();
+        let _ = timeout(LINGER, &mut server).await;
         server.abort();
     }
     stopped

@@ -13,7 +13,7 @@
 //! `orders` reaches those that are away, too, once they are back. The same name may be a channel of each kind, so the topics are
 //! `events:orders` and `orders`.
 
-mod batch;
+pub(super) mod batch;
 mod generated_id;
 pub(super) mod listening;
 pub(super) mod presence;

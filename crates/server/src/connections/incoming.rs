@@ -5,6 +5,7 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -20,6 +21,9 @@ use super::line::{Calling, Line};
 use super::{Connections, Place, SLICE, Stay, Why};
 use crate::listen::Port;
 
+/// A socket with a short buffer takes no more while so many bytes are unsent. Those in flight do not count.
+#[cfg(target_os = "linux")]
+const SHORT_BUFFER_BYTES: u32 = 4 << 10;
 /// The length of the first bytes of HTTP/2, which every client must send.
 const PREFACE: usize = 24;
 /// How long a client may take to send them.
@@ -142,6 +146,12 @@ impl Connection {
 
     fn wrote(&self, bytes: usize) -> usize {
         self.line.carry(bytes);
+        #[cfg(target_os = "linux")]
+        if self.line.wants_short_buffer.swap(false, Ordering::Relaxed)
+            && let Err(error) = socket2::SockRef::from(&self.stream).set_tcp_notsent_lowat(SHORT_BUFFER_BYTES)
+        {
+            tracing::debug!(%error, "expected to limit the unsent bytes of a socket, but cannot");
+        }
         bytes
     }
 
@@ -175,6 +185,12 @@ impl Whence {
     /// Reports a new call on this connection.
     pub(crate) fn calls(&self) -> Calling {
         Calling::begin(&self.line)
+    }
+
+    /// From now on, what is written to this connection is about to be sent. Otherwise megabytes can wait in the socket, where they hold up
+    /// pings, and are lost if it closes.
+    pub(crate) fn shorten_buffer(&self) {
+        self.line.wants_short_buffer.store(true, Ordering::Relaxed);
     }
 
     /// Takes a place for a call on the HTTP port. `None`: there is none for the requester of `share`.

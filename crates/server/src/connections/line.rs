@@ -28,6 +28,8 @@ pub(super) struct Line {
     pub(super) network_budget: Arc<Budget>,
     use_: Mutex<Use>,
     cut: AtomicBool,
+    /// Asks the next write to limit the unsent bytes in the socket.
+    pub(super) wants_short_buffer: AtomicBool,
     /// The bytes that it has ever read and written.
     carried: AtomicUsize,
     /// Its part of the buffers, once it is served.
@@ -73,6 +75,7 @@ impl Line {
             network_budget,
             use_,
             cut: AtomicBool::new(false),
+            wants_short_buffer: AtomicBool::new(false),
             carried: AtomicUsize::new(0),
             share: OnceLock::new(),
             reader: AtomicWaker::new(),

@@ -3,19 +3,13 @@
 use std::time::Duration;
 
 use prost::Message as _;
-use ticketrail_proto::kubemq::kubemq_client::KubemqClient;
-use ticketrail_proto::kubemq::subscribe::EventsStoreType;
-use ticketrail_proto::kubemq::{Event, EventReceive};
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::saga_service_client::SagaServiceClient;
-use tonic::Streaming;
 use tonic::transport::Channel;
 
 use crate::harness::*;
+use crate::raw;
 use crate::whole::stats;
-use crate::{events, raw};
-
-const SUBSCRIBER: &str = "orders:client:mail";
 
 async fn narrow(server: &Server) -> Channel {
     let endpoint = Channel::from_shared(format!("http://{}", server.address)).expect("an address");
@@ -23,7 +17,7 @@ async fn narrow(server: &Server) -> Channel {
 }
 
 /// Receives from `orders`, and leaves when the reply begins.
-async fn cut(server: &Server, id: Option<u8>) {
+pub(crate) async fn cut(server: &Server, id: Option<u8>) {
     let request = v1::ReceiveRequest {
         request_id: id.map(|id| v1::RequestId { token: vec![id; 16].into(), ..Default::default() }),
         lease: Some(prost_types::Duration { seconds: 4, nanos: 0 }),
@@ -68,63 +62,5 @@ async fn a_message_that_is_always_cut_off_begins_to_fail() {
         cut(&server, id).await;
         assert_eq!(stats(&server, "orders").await.failed, failed);
     }
-    server.stop().await;
-}
-
-/// A subscriber that does not read its stored events. Its window holds seven, and a part of the eighth.
-async fn stalled_subscriber(server: &Server, count: u8) -> Streaming<EventReceive> {
-    let (mut client, mut admin) = (KubemqClient::new(narrow(server).await), server.admin().await);
-    let subscribed = client.subscribe_to_events(events::stored("orders", "mail", EventsStoreType::StartNewOnly)).await;
-    let stream = subscribed.expect("a stream").into_inner();
-    admin
-        .pause_queue(v1::PauseQueueRequest {
-            queue: SUBSCRIBER.into(),
-            pause: Some(Default::default()),
-            ..Default::default()
-        })
-        .await
-        .expect("a pause");
-    let settings =
-        Some(v1::QueueSettings { lease: Some(prost_types::Duration { seconds: 4, nanos: 0 }), ..Default::default() });
-    admin
-        .update_queue(v1::UpdateQueueRequest { queue: SUBSCRIBER.into(), settings, ..Default::default() })
-        .await
-        .expect("a shorter lease");
-    for number in 0..count {
-        let event =
-            Event { channel: "orders".into(), body: vec![number; 9_000].into(), store: true, ..Default::default() };
-        assert!(client.send_event(event).await.expect("an answer").into_inner().sent);
-    }
-    admin
-        .resume_queue(v1::ResumeQueueRequest { queue: SUBSCRIBER.into(), ..Default::default() })
-        .await
-        .expect("a resume");
-    until_async("they are leased", async || stats(server, SUBSCRIBER).await.delivered > 0).await;
-    stream
-}
-
-#[tokio::test]
-async fn a_disconnect_releases_the_whole_batch_of_stored_events_in_its_order() {
-    let server = Server::start().await;
-    drop(stalled_subscriber(&server, 20).await);
-    until_async("all are ready", async || stats(&server, SUBSCRIBER).await.ready == 20).await;
-    let again = take(&mut server.queues().await, SUBSCRIBER, 20).await;
-    assert_eq!(again.iter().map(|one| body(one)[0]).collect::<Vec<_>>(), Vec::from_iter(0..20));
-    server.stop().await;
-}
-
-#[tokio::test]
-async fn stored_events_in_the_buffers_of_the_node_stay_leased_until_they_are_read() {
-    let server = Server::start().await;
-    let mut stream = stalled_subscriber(&server, 8).await;
-    // A later lease of the same length expires meanwhile.
-    send(&mut server.queues().await, "orders", &[&"x".repeat(200_000)]).await;
-    cut(&server, Some(1)).await;
-    let waiting = stats(&server, SUBSCRIBER).await;
-    assert_eq!((waiting.acked, waiting.failed, waiting.leased), (0, 0, 8));
-    for _ in 0..8 {
-        stream.message().await.expect("an event");
-    }
-    until_async("all are acked", async || stats(&server, SUBSCRIBER).await.acked == 8).await;
     server.stop().await;
 }

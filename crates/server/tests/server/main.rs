@@ -40,6 +40,7 @@ mod schedules;
 mod seals;
 mod sessions;
 mod singletons;
+mod slow_subscribers;
 mod tls;
 mod tokens;
 mod topics;

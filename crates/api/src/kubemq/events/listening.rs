@@ -15,18 +15,19 @@ use ticketrail_node::call::{ROOM_GRACE, ReceiveCall};
 use ticketrail_proto::kubemq::subscribe::{EventsStoreType as Start, SubscribeType};
 use ticketrail_proto::kubemq::{EventReceive, QueueMessage, QueueMessageAttributes, Subscribe};
 use ticketrail_proto::reason;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use tokio::time::sleep;
 use tonic::{Code, Request, Response, Status};
 
 use super::Channel;
-use super::batch::Batch;
+use super::batch::{Batches, Written};
 use super::generated_id::is_generated;
 use super::presence::{self, Presence, Subscribers};
 use super::subscription::Subscription;
 use crate::call;
 use crate::kubemq::message;
 use crate::kubemq::work::{AGAIN, Taken, WAIT, Work, shortened};
-use crate::leases::OnTheWay;
 use crate::receiving;
 use crate::refused;
 use crate::status::Refusal;
@@ -49,9 +50,13 @@ struct Listening {
     channel: Channel,
     /// Events that were received, each counted as unsent. The first one goes next.
     ready: VecDeque<(Taken, Held)>,
-    /// The leases of the last receive.
-    batch: Option<Batch>,
-    leases: OnTheWay,
+    is_member: bool,
+    batches: Batches,
+    /// Settles the leases of the last receive, and outlives the stream.
+    batch: Option<JoinHandle<()>>,
+    /// How many events the transport has taken, and how many it has written.
+    given: usize,
+    written: watch::Receiver<usize>,
     closing: Closing,
     share: Share,
     outbox: Outbox,
@@ -79,7 +84,7 @@ pub(in crate::kubemq) async fn serve(
     // A client may listen to one channel several times, and each time it gets all events that are not stored.
     let client = if is_stored { &client_id } else { &name };
     let subscription = Subscription::new(work.clone(), channel.clone(), client, &group)?;
-    let queue = subscription.queue.clone();
+    let (queue, batches) = (subscription.queue.clone(), subscribers.batches.clone());
     let presence = if is_stored {
         let presence = if group.is_empty() && is_generated(&client_id) {
             // The server holds the singleton, and does so only for a client that may see the topic.
@@ -104,15 +109,18 @@ pub(in crate::kubemq) async fn serve(
         auto_ack: !is_stored,
         ..Receive::default()
     };
-    let (leases, outbox) = (OnTheWay::new(work.queue.handle.clone()), Outbox::default());
+    let (written, outbox) = (Written::default(), Outbox::default());
     let listening = Listening {
-        closing: work.queue.closing(),
+        closing: if is_stored { batches.stopping() } else { work.queue.closing() },
         work,
         receive,
         channel,
         ready: VecDeque::new(),
+        is_member: !group.is_empty(),
+        batches,
         batch: None,
-        leases: leases.clone(),
+        given: 0,
+        written: written.subscribe(),
         share,
         outbox: outbox.clone(),
         ended: false,
@@ -121,7 +129,8 @@ pub(in crate::kubemq) async fn serve(
         _presence: presence,
     };
     let outgoing: Outgoing<EventReceive> = Box::pin(unfold(listening, Listening::next));
-    let mut response = leases.leave_with(Response::new(outgoing));
+    let mut response = Response::new(outgoing);
+    response.extensions_mut().insert(written);
     response.extensions_mut().insert(outbox);
     Ok(response)
 }
@@ -150,6 +159,10 @@ impl Listening {
             return None;
         }
         loop {
+            // Their batch has released these events, or is about to.
+            if self.batch.as_ref().is_some_and(|batch| batch.is_finished() || *self.closing.0.borrow()) {
+                self.ready.clear();
+            }
             if let Some(next) = self.ready.pop_front() {
                 return Some((Ok(self.give(next)), self));
             }
@@ -169,8 +182,10 @@ impl Listening {
     /// Waits for events.
     async fn more(&mut self) -> Result<(), Refusal> {
         if let Some(batch) = self.batch.take() {
-            batch.ack_when_written().await;
+            let _ = batch.await;
         }
+        // This fails only once the stream has ended.
+        let _ = self.written.wait_for(|written| *written >= self.given).await;
         // If the queue of a subscriber that listens is gone, its presence makes another one.
         let auto_create = !self.channel.is_stored;
         // Before entry format 12, an ack at once needs room for the largest answer. A lease needs it only for its own.
@@ -183,12 +198,9 @@ impl Listening {
             Ok(received) => {
                 self.refusals = 0;
                 let events: Vec<_> = received.deliveries.into_iter().map(|event| self.taken(event)).collect();
-                self.batch = Batch::of(&events, &self.work, &self.leases);
+                self.batch = self.batches.start(&events, &self.work, &self.written, self.is_member);
                 for taken in events {
-                    let held = self
-                        .share
-                        .hold_anyway(taken.message.encoded_len())
-                        .marked(self.batch.as_ref().map(Batch::marker));
+                    let held = self.share.hold_anyway(taken.message.encoded_len());
                     self.ready.push_back((taken, held));
                 }
             }
@@ -223,10 +235,10 @@ impl Listening {
     }
 
     /// Gives an event to the transport.
-    fn give(&mut self, (Taken { lease, message, .. }, held): (Taken, Held)) -> EventReceive {
+    fn give(&mut self, (Taken { message, .. }, held): (Taken, Held)) -> EventReceive {
         let event = event(&message.channel.clone(), message);
         self.outbox.put(held);
-        self.leases.add([lease.token]);
+        self.given += 1;
         event
     }
 }

@@ -19,6 +19,7 @@ use ticketrail_proto::reason;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
+use super::batch::Batches;
 use super::is_of_subscriber;
 use super::subscription::Subscription;
 use crate::kubemq::work::{TIMEOUT, Work, shortened};
@@ -43,11 +44,12 @@ pub(in crate::kubemq) struct Subscribers {
     count: AtomicU64,
     /// When one of them last looked for silent subscribers of all channels.
     looked: Mutex<Option<Instant>>,
+    pub(in crate::kubemq) batches: Batches,
 }
 
 impl Subscribers {
     pub(in crate::kubemq) fn new(started_ms: u64) -> Self {
-        Self { started_ms, count: AtomicU64::new(0), looked: Mutex::default() }
+        Self { started_ms, count: AtomicU64::new(0), looked: Mutex::default(), batches: Batches::default() }
     }
 
     /// A name that no other subscriber of the cluster ever has.

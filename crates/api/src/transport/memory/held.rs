@@ -6,7 +6,6 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ticketrail_core::limits;
-use tokio::sync::watch;
 use tonic::Response;
 
 use super::{Buffers, Connection, Memory, Pressure, Share};
@@ -39,7 +38,7 @@ impl Share {
 
     /// The same for an answer that cannot be undone, so it ignores the limit.
     pub(crate) fn hold_anyway(&self, bytes: usize) -> Held {
-        let held = Held { share: self.clone(), bytes, is_apart: self.is_far_beyond(), marker: None };
+        let held = Held { share: self.clone(), bytes, is_apart: self.is_far_beyond() };
         for unsent in held.counters() {
             unsent.fetch_add(bytes, Ordering::Relaxed);
         }
@@ -69,19 +68,12 @@ pub(crate) struct Held {
     share: Share,
     bytes: usize,
     is_apart: bool,
-    marker: Option<watch::Receiver<()>>,
 }
 
 impl Held {
     fn counters(&self) -> [&AtomicUsize; 3] {
         let Connection { all, own, .. } = &*self.share.0;
         [&own.unsent, &self.share.1.unsent, if self.is_apart { &all.0.unsent_apart } else { &all.0.unsent }]
-    }
-
-    /// Keeps a `marker` for as long as the answer counts.
-    pub(crate) fn marked(mut self, marker: Option<watch::Receiver<()>>) -> Self {
-        self.marker = marker;
-        self
     }
 
     /// Attaches this to its answer.

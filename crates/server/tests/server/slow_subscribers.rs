@@ -1,0 +1,107 @@
+//! KubeMQ subscribers whose stored events do not fit into their window.
+
+use ticketrail_proto::kubemq::kubemq_client::KubemqClient;
+use ticketrail_proto::kubemq::subscribe::EventsStoreType;
+use ticketrail_proto::kubemq::{Event, EventReceive, Subscribe};
+use ticketrail_proto::v1;
+use tonic::transport::Channel;
+use tonic::{Code, Streaming};
+
+use crate::cut_off::cut;
+use crate::events;
+use crate::harness::*;
+use crate::whole::stats;
+
+const SUBSCRIBER: &str = "orders:client:mail";
+const GROUP: &str = "orders:group:mail";
+
+/// A subscriber that does not read its stored events. Its window holds seven, and a part of the eighth.
+async fn stalled_subscriber(server: &Server, group: &str, count: u8) -> Streaming<EventReceive> {
+    let queue = if group.is_empty() { SUBSCRIBER } else { GROUP };
+    let endpoint = Channel::from_shared(format!("http://{}", server.address)).expect("an address");
+    let endpoint = endpoint.initial_stream_window_size(64 << 10).user_agent("grpc-c/45.0.0").expect("an agent");
+    let (mut client, mut admin) =
+        (KubemqClient::new(endpoint.connect().await.expect("a connection")), server.admin().await);
+    let request = events::stored("orders", "mail", EventsStoreType::StartNewOnly);
+    let subscribed = client.subscribe_to_events(Subscribe { group: group.into(), ..request }).await;
+    let stream = subscribed.expect("a stream").into_inner();
+    admin
+        .pause_queue(v1::PauseQueueRequest {
+            queue: queue.into(),
+            pause: Some(Default::default()),
+            ..Default::default()
+        })
+        .await
+        .expect("a pause");
+    let settings =
+        Some(v1::QueueSettings { lease: Some(prost_types::Duration { seconds: 4, nanos: 0 }), ..Default::default() });
+    admin
+        .update_queue(v1::UpdateQueueRequest { queue: queue.into(), settings, ..Default::default() })
+        .await
+        .expect("a shorter lease");
+    for number in 0..count {
+        let event =
+            Event { channel: "orders".into(), body: vec![number; 9_000].into(), store: true, ..Default::default() };
+        assert!(client.send_event(event).await.expect("an answer").into_inner().sent);
+    }
+    admin.resume_queue(v1::ResumeQueueRequest { queue: queue.into(), ..Default::default() }).await.expect("a resume");
+    until_async("the written ones are acked", async || stats(server, queue).await.acked == 7).await;
+    stream
+}
+
+/// The numbers of the events that the next subscriber gets.
+async fn rest(server: &Server, queue: &str) -> Vec<u8> {
+    let rest = take(&mut server.queues().await, queue, 100).await;
+    assert_eq!(stats(server, queue).await.failed, 0);
+    rest.iter().map(|event| body(event)[0]).collect()
+}
+
+#[tokio::test]
+async fn a_disconnect_releases_exactly_the_events_that_were_not_written_whole() {
+    let server = Server::start().await;
+    drop(stalled_subscriber(&server, "", 20).await);
+    assert_eq!(rest(&server, SUBSCRIBER).await, Vec::from_iter(7..20));
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_member_that_hangs_leaves_its_events_to_the_group() {
+    let server = Server::start().await;
+    let stream = stalled_subscriber(&server, "mail", 10).await;
+    until_async("the release", async || stats(&server, GROUP).await.ready == 3).await;
+    assert_eq!(rest(&server, GROUP).await, [7, 8, 9]);
+    drop(stream);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_stop_settles_the_batch_and_ends_the_blocked_stream_with_a_status() {
+    let server = Server::start().await;
+    let mut stream = stalled_subscriber(&server, "", 20).await;
+    let dir = server.stop().await;
+    for number in 0..7 {
+        assert_eq!(stream.message().await.expect("no error").expect("an event").body[0], number);
+    }
+    let status = stream.message().await.expect_err("the end");
+    assert_eq!((status.code(), status.message()), (Code::Unavailable, "the server has stopped"));
+    let config = config(dir.path());
+    let server = Server::start_in(dir, config).await;
+    assert_eq!(rest(&server, SUBSCRIBER).await, Vec::from_iter(7..20));
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn stored_events_in_the_buffers_of_the_node_stay_leased_until_they_are_read() {
+    let server = Server::start().await;
+    let mut stream = stalled_subscriber(&server, "", 8).await;
+    // A later lease of the same length expires meanwhile.
+    send(&mut server.queues().await, "orders", &[&"x".repeat(200_000)]).await;
+    cut(&server, Some(1)).await;
+    let waiting = stats(&server, SUBSCRIBER).await;
+    assert_eq!((waiting.acked, waiting.failed, waiting.leased), (7, 0, 1));
+    for _ in 0..8 {
+        stream.message().await.expect("an event");
+    }
+    until_async("all are acked", async || stats(&server, SUBSCRIBER).await.acked == 8).await;
+    server.stop().await;
+}
