@@ -45,19 +45,23 @@ class Node:
 
     async def _answer(self, request: Any) -> Any:
         if isinstance(request, _pb.ExtendRequest):
-            self.overdue.append(request.extensions[0].overdue)
-            if self.is_older or not self.overdue[-1]:
-                return _pb.ExtendResponse(results=[{"error": {"reason": self.reason}}])
-            return _pb.ExtendResponse(results=[{"extended": {"lease_remaining": {"seconds": HOUR}}}])
+            return _pb.ExtendResponse(results=[self._extend(each.overdue) for each in request.extensions])
         if isinstance(request, _pb.SettleRequest):
-            self.verdicts.append(verdict := request.settlements[0].WhichOneof("verdict"))
+            self.verdicts.extend(verdicts := [each.WhichOneof("verdict") for each in request.settlements])
             await asyncio.to_thread(self.may_settle.wait, 60)
-            return _pb.SettleResponse(results=[{"error": {"reason": "LEASE_LOST"}} if verdict == "ack" else {"ready": {}}])
+            lost = {"error": {"reason": "LEASE_LOST"}}
+            return _pb.SettleResponse(results=[lost if verdict == "ack" else {"ready": {}} for verdict in verdicts])
         self.receives.append(request)
         if not self.ready and not request.request_id.repeat:
             await asyncio.sleep(self.poll_seconds)
         ready = [self.ready.pop(0) for _ in self.ready[: request.max_messages]]
         return _pb.ReceiveResponse(deliveries=ready)
+
+    def _extend(self, overdue: bool) -> Any:
+        self.overdue.append(overdue)
+        if self.is_older or not overdue:
+            return {"error": {"reason": self.reason}}
+        return {"extended": {"lease_remaining": {"seconds": HOUR}}}
 
     def handle(self, body: object, task: Task) -> None:
         self.tasks.append(task)
