@@ -121,9 +121,18 @@ impl Traffic {
 
 #[test]
 fn random_traffic_with_keys_is_what_the_model_says_and_exceeds_no_limit() -> Result<(), JudgeError> {
+    check_keyed_traffic(false)
+}
+
+#[test]
+fn random_traffic_with_keys_agrees_in_the_newest_format_too() -> Result<(), JudgeError> {
+    check_keyed_traffic(true)
+}
+
+fn check_keyed_traffic(newest: bool) -> Result<(), JudgeError> {
     let (mut requests, mut failed) = (0, Vec::new());
     let mut met: BTreeMap<&str, u64> = BTreeMap::new();
-    for (seed, newest) in (0..SEEDS).flat_map(|seed| [(seed, false), (seed, true)]) {
+    for seed in 0..SEEDS {
         let mut traffic = Traffic { keyed: true, newest, ..Traffic::new(seed) };
         let (mut lines, mut model, mut chain) = (Lines::default(), Model::new(), Chain::new());
         for _ in 0..1_000 {
