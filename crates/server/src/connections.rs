@@ -40,7 +40,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::calls::CallSet;
 pub(crate) use self::files::Ports;
-pub(crate) use self::incoming::{Connection, Incoming, Whence};
+pub(crate) use self::incoming::{Connection, Incoming, PREFACE, Whence};
 pub(crate) use self::line::Calling;
 pub(crate) use self::overflow::Overflow;
 pub(crate) use self::places::{Place, Stay};

@@ -25,7 +25,7 @@ use crate::listen::Port;
 #[cfg(target_os = "linux")]
 const SHORT_BUFFER_BYTES: u32 = 4 << 10;
 /// The length of the first bytes of HTTP/2, which every client must send.
-const PREFACE: usize = 24;
+pub(crate) const PREFACE: usize = 24;
 /// How long a client may take to send them.
 const PREFACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of a TLS handshake (RFC 8446, section 5.1). No request in HTTP/1.1 begins with it.

@@ -16,10 +16,9 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tonic::codegen::http::{HeaderMap, header};
 
 use super::framing::Framing;
-use crate::connections::Io;
+use crate::connections::{Io, PREFACE};
 
-// RFC 9113, sections 3.4 and 6.
-const PREFACE_BYTES: usize = 24;
+// RFC 9113, section 6.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
@@ -58,7 +57,7 @@ impl OpenResponses {
         Self {
             connection,
             needs_trailers,
-            unread_preface: PREFACE_BYTES,
+            unread_preface: PREFACE,
             incoming: Framing::frames(),
             outgoing: Framing::frames(),
             streams: BTreeSet::new(),

@@ -5,15 +5,15 @@ use std::time::Duration;
 use prost::Message as _;
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::saga_service_client::SagaServiceClient;
-use tonic::transport::Channel;
+use tonic::transport::{Channel, Endpoint};
 
 use crate::harness::*;
 use crate::raw;
 use crate::whole::stats;
 
-async fn narrow(server: &Server) -> Channel {
+pub(crate) fn narrow(server: &Server) -> Endpoint {
     let endpoint = Channel::from_shared(format!("http://{}", server.address)).expect("an address");
-    endpoint.initial_stream_window_size(64 << 10).connect().await.expect("a connection")
+    endpoint.initial_stream_window_size(64 << 10)
 }
 
 /// Receives from `orders`, and leaves when the reply begins.
@@ -23,7 +23,8 @@ pub(crate) async fn cut(server: &Server, id: Option<u8>) {
         lease: Some(prost_types::Duration { seconds: 4, nanos: 0 }),
         ..receive("orders", 1, Duration::from_secs(15))
     };
-    raw::call(&narrow(server).await, "Receive", vec![raw::framed(&request.encode_to_vec())], None).await;
+    let channel = narrow(server).connect().await.expect("a connection");
+    raw::call(&channel, "Receive", vec![raw::framed(&request.encode_to_vec())], None).await;
     until_async("the lease has ended", async || stats(server, "orders").await.leased == 0).await;
 }
 

@@ -4,10 +4,9 @@ use ticketrail_proto::kubemq::kubemq_client::KubemqClient;
 use ticketrail_proto::kubemq::subscribe::EventsStoreType;
 use ticketrail_proto::kubemq::{Event, EventReceive, Subscribe};
 use ticketrail_proto::v1;
-use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
-use crate::cut_off::cut;
+use crate::cut_off::{cut, narrow};
 use crate::events;
 use crate::harness::*;
 use crate::whole::stats;
@@ -18,8 +17,7 @@ const GROUP: &str = "orders:group:mail";
 /// A subscriber that does not read its stored events. Its window holds seven, and a part of the eighth.
 async fn stalled_subscriber(server: &Server, group: &str, count: u8) -> Streaming<EventReceive> {
     let queue = if group.is_empty() { SUBSCRIBER } else { GROUP };
-    let endpoint = Channel::from_shared(format!("http://{}", server.address)).expect("an address");
-    let endpoint = endpoint.initial_stream_window_size(64 << 10).user_agent("grpc-c/45.0.0").expect("an agent");
+    let endpoint = narrow(server).user_agent("grpc-c/45.0.0").expect("an agent");
     let (mut client, mut admin) =
         (KubemqClient::new(endpoint.connect().await.expect("a connection")), server.admin().await);
     let request = events::stored("orders", "mail", EventsStoreType::StartNewOnly);
