@@ -189,12 +189,12 @@ impl Kubemq for KubemqApi {
         let found = if is_peak {
             work.peek(&channel, max, timeout).await
         } else {
-            let wait = seconds(wait_time_seconds).min(call::wait_within(timeout));
+            let poll = share.long_poll(seconds(wait_time_seconds).min(call::wait_within(timeout)));
             let take = Take {
                 channel,
                 max,
                 share: share.clone(),
-                wait,
+                wait: poll.wait(),
                 deadline,
                 is_patient: false,
                 auto_ack: true,
@@ -202,6 +202,9 @@ impl Kubemq for KubemqApi {
                 worker: client_id,
             };
             let taken = work.take(take).await.transpose().ok_or_else(Refusal::unread_answers)?;
+            if taken.as_ref().is_ok_and(|taken| poll.is_refused(taken)) {
+                return Err(Refusal::too_many_receives().into());
+            }
             taken.map(|taken| taken.into_iter().map(|taken| taken.message).collect())
         };
         let (messages, error) = match found {

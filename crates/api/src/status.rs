@@ -265,7 +265,7 @@ impl Refusal {
 
     /// Unfinished requests use up all the memory that they may.
     pub(crate) fn too_many_requests() -> Self {
-        let text = "expected room for one more incoming request, but too many are only partly received; retry shortly";
+        let text = "expected room for one more incoming request, but too many are only partly received, or wait for their turn; retry shortly";
         Self::new(Code::ResourceExhausted, reason::RATE_LIMITED, text).retry_after(RATE_RETRY)
     }
 

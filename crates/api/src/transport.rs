@@ -5,7 +5,7 @@
 //! - `decoded_size`: estimates the memory of a request once it is decoded, so that few bytes cannot take up much;
 //! - `expiry`: a stream ends when its token does;
 //! - `inflate`: decompresses requests, so that these limits hold for all;
-//! - `memory`: limits for each connection: unfinished requests, unread answers, and reads at one time;
+//! - `memory`: limits for each connection: unfinished requests, calls in progress, unread answers, and reads at one time;
 //! - `counted`: an answer counts until its bytes are sent;
 //! - `buffers`: how those limits follow the node's memory;
 //! - `requests`: the requests of streams count for their connection until they are answered;
@@ -62,6 +62,8 @@ struct Methods {
     patient: BTreeSet<String>,
     /// Methods with one request and a stream of answers.
     watching: BTreeSet<String>,
+    /// Methods whose request can ask for a long poll.
+    waiting: BTreeSet<String>,
     /// Methods that only read. They may take long, so each connection runs a limited number at one time.
     reading: BTreeSet<String>,
     /// The type of each method's request.
@@ -71,6 +73,9 @@ struct Methods {
 
 /// The names of methods that only read begin with one of these.
 const READS: [&str; 7] = ["Count", "Find", "Get", "List", "Peek", "Preview", "Read"];
+
+/// The fields of a request that ask for a long poll.
+const WAITS: [&str; 2] = ["wait", "WaitTimeSeconds"];
 
 /// KubeMQ's SDKs open their streams before they have anything to ask, and some never open a second one.
 const PATIENT: &str = "kubemq";
@@ -102,6 +107,13 @@ impl TransportLayer {
                         let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
                         let request = numbers.get(method.input_type()).map(|number| (path.clone(), *number));
                         methods.requests.extend(request);
+                        let name = method.input_type().rsplit('.').next();
+                        let request = file.message_type.iter().find(|message| Some(message.name()) == name);
+                        if request
+                            .is_some_and(|request| request.field.iter().any(|field| WAITS.contains(&field.name())))
+                        {
+                            methods.waiting.insert(path.clone());
+                        }
                         if method.server_streaming() && !method.client_streaming() {
                             methods.watching.insert(path.clone());
                         }
@@ -169,14 +181,14 @@ where
         if !request.headers().contains_key("grpc-encoding") {
             request.headers_mut().remove("grpc-accept-encoding");
         }
-        let Methods { streaming, patient, watching, reading, requests, types } = &*self.layer.methods;
+        let Methods { streaming, patient, watching, waiting, reading, requests, types } = &*self.layer.methods;
         let path = request.uri().path();
         if !requests.contains_key(path) {
             let text = "expected a method that this version of the server has: compare its name with the .proto files";
             return Box::pin(async move { Ok(Status::unimplemented(text).into_http()) });
         }
         let (streams, reads, is_patient) = (streaming.contains(path), reading.contains(path), patient.contains(path));
-        let watches = watching.contains(path);
+        let (watches, may_wait) = (watching.contains(path), waiting.contains(path));
         let size = || requests.get(path).map(|number| DecodedSize::new(types.clone(), *number));
         let is_compressed = request.headers().get("grpc-encoding").is_some_and(|encoding| encoding == "gzip");
         let (size, inflated) = (size(), is_compressed.then(|| (size(), self.layer.inflater.clone())));
@@ -206,15 +218,22 @@ where
             // The service does not start before the first message has arrived.
             let working = if streams { None } else { messages.begun().await };
             // The size of a compressed request is not known yet.
-            let may_be_large = working.is_some() || (is_compressed && !streams);
+            let may_be_large =
+                working.as_ref().is_some_and(memory::WorkPermit::is_large) || (is_compressed && !streams);
             if may_be_large && let Err(refusal) = share.check_results() {
                 return Ok(Status::from(refusal).into_http());
             }
             let is_translated = head.extensions.get::<leases::Translated>().is_some();
-            let body = match inflated {
-                Some((size, inflater)) => Body::new(Inflated::new(messages, size, inflater, share.clone())),
-                None => Body::new(messages),
+            let (mut working, body) = match inflated {
+                Some((size, inflater)) => {
+                    let mut messages = Inflated::new(messages, size, inflater, share.clone());
+                    (if streams { None } else { Box::pin(messages.begun(working)).await }, Body::new(messages))
+                }
+                None => (working, Body::new(messages)),
             };
+            if may_wait && let Some(working) = &mut working {
+                working.begin_long_poll();
+            }
             let body = match expiry.take_if(|_| streams) {
                 Some(expiry) => Expiring::requests(body, expiry),
                 None => body,
@@ -278,6 +297,27 @@ mod tests {
         let mut body = request.into_body();
         poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await;
         Ok(http::Response::new(Body::empty()))
+    }
+
+    #[tokio::test]
+    async fn calls_in_progress_hold_up_further_ones_and_long_polls_do_not() {
+        let memory = Memory::default();
+        memory.observe(1 << 30, 0);
+        let layer = TransportLayer::new(memory.clone(), &[ticketrail_proto::FILE_DESCRIPTOR_SET]).expect("services");
+        let (share, hangs) =
+            (memory.share(None), |_| std::future::pending::<Result<http::Response<Body>, Infallible>>());
+        for (method, holds_up) in [("Enqueue", true), ("Receive", false)] {
+            let mut calls = Vec::new();
+            for _ in 0..5_000 {
+                let request =
+                    http::Request::post(format!("/ticketrail.v1.QueueService/{method}")).extension(share.clone());
+                let request = request.body(Body::new(Pieces([vec![0; 5].into()].into(), false)));
+                let mut call = layer.layer(service_fn(hangs)).call(request.expect("a request"));
+                assert!(futures::poll!(&mut call).is_pending());
+                calls.push(call);
+            }
+            assert_eq!(memory.partial_bytes() > 0, holds_up, "{method}");
+        }
     }
 
     #[tokio::test(start_paused = true)]

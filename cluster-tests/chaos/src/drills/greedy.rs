@@ -28,7 +28,8 @@ pub(super) const DRILL: Drill = Drill {
     number: 47,
     name: "greedy",
     broken: "Each node has 1 GiB, as in the chart. Clients take 1,200 MiB without acks and read none of it, keep idle streams after large \
-             requests, open 60,000 long polls, leave replies unread, flood streams, and send 900 MiB of requests at once.",
+             requests, send 30,000 batches, open 60,000 long polls, leave replies unread, flood streams, \
+             and send 900 MiB of requests at once.",
     holds: "They are refused or cut off, no node is killed for its memory, and the usual load is served afterwards.",
     tools: &[],
     setup: USUAL,
@@ -62,8 +63,10 @@ struct Greed {
     call: fn(QueueServiceClient<Channel>) -> Call,
 }
 
-const ALL: [Greed; 6] = [
+const ALL: [Greed; 8] = [
     Greed { name: "unread messages that need no ack", connections: 50, calls: 10, call: take_unread },
+    Greed { name: "batches of 1,000", connections: 500, calls: 8, call: send_batch::<1_000> },
+    Greed { name: "batches of 100", connections: 26, calls: 1_000, call: send_batch::<100> },
     Greed { name: "idle streams with large buffers", connections: 100, calls: 4, call: idle_after_large },
     Greed { name: "long polls", connections: 60, calls: 1_000, call: poll },
     Greed { name: "unread replies", connections: 150, calls: 4, call: leave_unread },
@@ -216,6 +219,14 @@ fn send_large(mut client: QueueServiceClient<Channel>) -> Call {
     let request =
         EnqueueRequest { queue: LARGE.into(), messages: vec![message(LARGE_BYTES); 3], ..EnqueueRequest::default() };
     async move { client.enqueue(request).await.map(drop) }.boxed()
+}
+
+fn send_batch<const MESSAGES: usize>(mut client: QueueServiceClient<Channel>) -> Call {
+    async move {
+        let messages = vec![message(0); MESSAGES];
+        client.enqueue(EnqueueRequest { queue: LARGE.into(), messages, ..EnqueueRequest::default() }).await.map(drop)
+    }
+    .boxed()
 }
 
 fn produce(messages: Vec<NewMessage>) -> ProduceRequest {

@@ -13,13 +13,12 @@ use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use ticketrail_core::limits;
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Sleep, sleep};
 use tonic::Status;
 use tonic::body::Body;
 
 use super::decoded_size::DecodedSize;
-use super::memory::{Partial, Share};
+use super::memory::{Partial, RequestSize, Share, WorkPermit};
 use crate::MESSAGE_BYTES;
 use crate::status::Refusal;
 
@@ -93,13 +92,11 @@ impl WholeMessages {
 
     /// Waits until the first message is complete and may be worked on, the request has failed, or it has ended. The call keeps the
     /// permit until it has its answer.
-    pub(super) async fn begun(&mut self) -> Option<OwnedSemaphorePermit> {
+    pub(super) async fn begun(&mut self) -> Option<WorkPermit> {
         self.read = poll_fn(|context| Pin::new(&mut *self).poll_frame(context)).await;
-        let memory = self.size.as_ref().filter(|_| matches!(self.read, Some(Ok(_))))?.estimate();
-        self.share.permit_to_work(self.whole_bytes, memory).await.unwrap_or_else(|refusal| {
-            self.read = Some(Err(refusal.into()));
-            None
-        })
+        let fields = self.size.as_ref().filter(|_| matches!(self.read, Some(Ok(_))))?.estimate();
+        let size = RequestSize { sent: self.whole_bytes, decompressed: self.whole_bytes, fields };
+        self.share.permit_to_work(size).await.map_err(|refusal| self.read = Some(Err(refusal.into()))).ok()
     }
 
     /// Adds bytes that have arrived.

@@ -1,13 +1,14 @@
 //! Decompresses requests before the service sees them, so that the limits for messages also hold for compressed ones.
 
+use std::future::poll_fn;
 use std::io::Read as _;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
 use flate2::read::GzDecoder;
-use futures::future::{BoxFuture, OptionFuture};
+use futures::future::BoxFuture;
 use http_body::{Body as HttpBody, Frame};
 use tokio::sync::Semaphore;
 use tokio::task::{JoinSet, spawn_blocking};
@@ -16,6 +17,7 @@ use tonic::Status;
 use super::Share;
 use super::decoded_size::DecodedSize;
 use super::incoming::{HEAD, WholeMessages};
+use super::memory::{RequestSize, WorkPermit};
 use crate::MESSAGE_BYTES;
 use crate::status::Refusal;
 
@@ -84,14 +86,49 @@ pub(super) struct Inflated {
     inflater: Arc<Inflater>,
     share: Share,
     /// The message that is being decompressed.
-    inflating: Option<BoxFuture<'static, Result<Bytes, Refusal>>>,
+    inflating: Option<BoxFuture<'static, Result<(Bytes, RequestSize), Refusal>>>,
+    /// The size of the last one.
+    inflated: Option<RequestSize>,
+    /// The first message as it was sent, while `begun` needs it.
+    sent: Option<Bytes>,
+    /// A frame that was read ahead.
+    read: Option<Result<Frame<Bytes>, Status>>,
     /// Messages that have not been passed on. The last one may be incomplete.
     held: BytesMut,
 }
 
 impl Inflated {
     pub(super) fn new(inner: WholeMessages, size: Option<DecodedSize>, inflater: Arc<Inflater>, share: Share) -> Self {
-        Self { inner, size, inflater, share, inflating: None, held: BytesMut::new() }
+        Self {
+            inner,
+            size,
+            inflater,
+            share,
+            inflating: None,
+            inflated: None,
+            sent: None,
+            read: None,
+            held: BytesMut::new(),
+        }
+    }
+
+    /// Decompresses the first message, and exchanges its `permit` for one of its real size.
+    pub(super) async fn begun(&mut self, permit: Option<WorkPermit>) -> Option<WorkPermit> {
+        self.sent = Some(Bytes::new());
+        self.read = poll_fn(|context| Pin::new(&mut *self).poll_frame(context)).await;
+        let Some((sent, size)) = self.sent.take().zip(self.inflated) else { return permit };
+        // Calls that kept it could wait for each other.
+        drop(permit);
+        let mut permit = pin!(self.share.permit_to_work(size));
+        let permit = if let Poll::Ready(permit) = futures::poll!(&mut permit) {
+            permit
+        } else {
+            // It waits compressed, and is decompressed again.
+            (self.read, self.held) = (None, Bytes::from([&sent[..], &self.held].concat()).into());
+            drop(sent);
+            permit.await
+        };
+        permit.map_err(|refusal| self.read = Some(Err(refusal.into()))).ok()
     }
 
     /// The next message, if it has arrived completely.
@@ -106,19 +143,27 @@ impl Inflated {
                     return Poll::Ready(Ok(Some(whole)));
                 }
                 let (inflater, share, size) = (self.inflater.clone(), self.share.clone(), self.size.clone());
+                self.sent.iter_mut().for_each(|sent| sent.clone_from(&whole));
                 none.insert(Box::pin(async move {
+                    let sent = whole.len();
                     let whole = inflater.inflate(whole.slice(HEAD..), share.clone()).await?;
+                    let mut request = RequestSize { sent, decompressed: whole.len(), fields: 0 };
                     if let Some(mut size) = size {
-                        size.add(&whole[HEAD..])?;
-                        OptionFuture::from(size.turn().map(|length| share.turn_to_decode(length))).await;
+                        request.fields = size.add(&whole[HEAD..])?;
+                        if let Some(length) = size.turn() {
+                            let _waiting = share.wait_with(whole.len())?;
+                            share.turn_to_decode(length).await;
+                        }
                     }
-                    Ok(whole)
+                    Ok((whole, request))
                 }))
             }
         };
         let whole = ready!(inflating.as_mut().poll(context));
         self.inflating = None;
-        Poll::Ready(whole.map(Some))
+        let (whole, size) = whole?;
+        self.inflated = Some(size);
+        Poll::Ready(Ok(Some(whole)))
     }
 }
 
@@ -135,6 +180,9 @@ impl HttpBody for Inflated {
 
     fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = self.get_mut();
+        if let Some(frame) = this.read.take() {
+            return Poll::Ready(Some(frame));
+        }
         loop {
             match ready!(this.poll_next(context)) {
                 Ok(Some(message)) => return Poll::Ready(Some(Ok(Frame::data(message)))),
@@ -199,6 +247,23 @@ mod tests {
         let sent = [framed(1, &gzip(b"first")), framed(0, b"second"), framed(1, &gzip(b""))].concat();
         let wanted = [framed(0, b"first"), framed(0, b"second"), framed(0, b"")].concat();
         assert_eq!(read(sent).await.expect("plain"), wanted);
+    }
+
+    #[tokio::test]
+    async fn a_request_needs_a_permit_for_its_real_size_and_waits_compressed() {
+        let (memory, plain) = (Memory::default(), vec![0; QUICK_BYTES]);
+        let (share, sent) = (memory.share(None), Bytes::from(framed(1, &gzip(&plain))));
+        let earlier = share.permit_to_work(RequestSize { sent: 0, decompressed: MESSAGE_BYTES, fields: 0 }).await;
+        let messages = WholeMessages::new(Body::new(Pieces([sent.clone()].into(), true)), share.clone(), None);
+        let mut body = Inflated::new(messages, Some(size_of_enqueue()), Arc::default(), share);
+        let mut begun = Box::pin(body.begun(None));
+        assert!(futures::poll!(&mut begun).is_pending());
+        assert_eq!(memory.partial_bytes(), sent.len());
+        drop(earlier);
+        assert!(begun.await.is_some_and(|permit| permit.is_large()));
+        assert_eq!((body.read.is_none(), &body.held[..]), (true, &sent[..]));
+        let frame = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await;
+        assert_eq!(frame.expect("a frame").expect("no error").into_data().expect("data"), framed(0, &plain));
     }
 
     #[tokio::test(start_paused = true)]

@@ -3,6 +3,7 @@
 
 mod held;
 mod results;
+mod working;
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -20,6 +21,8 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 pub(crate) use self::held::{Held, Outbox};
+use self::working::WorkBuffer;
+pub(super) use self::working::{RequestSize, WorkPermit};
 use super::ReadTurn;
 use super::buffers::{Buffers, Pressure};
 use crate::call;
@@ -55,6 +58,9 @@ struct ServerCounters {
     /// Open streams of requests, and their limit.
     streams: AtomicUsize,
     max_streams: usize,
+    /// Calls in progress, and the reserve for those of light connections.
+    working: WorkBuffer,
+    light: WorkBuffer,
     /// The addresses that have a connection, and the identities that have a call.
     requesters: Mutex<HashMap<Requester, Weak<RequesterCounters>>>,
 }
@@ -99,6 +105,7 @@ struct RequesterCounters {
     inflating: tokio::sync::Mutex<()>,
     /// Held by the request with many fields that is decoded next.
     decoding: tokio::sync::Mutex<()>,
+    working: WorkBuffer,
 }
 
 impl Default for Memory {
@@ -123,6 +130,8 @@ impl Memory {
             receives: waiting_receives.div_ceil(2),
             streams: AtomicUsize::new(0),
             max_streams: waiting_receives.max(limits::STREAMS),
+            working: WorkBuffer::default(),
+            light: WorkBuffer::default(),
             requesters: Mutex::default(),
         }))
     }
@@ -152,8 +161,8 @@ impl Memory {
     pub fn share(&self, from: Option<IpAddr>) -> Share {
         let requester = from.map(|from| self.counters_of(Requester::at(from))).unwrap_or_default();
         let reads = Arc::new(Semaphore::new(limits::CONNECTION_READS));
-        let (own, large) = (ConnectionCounters::default(), Arc::new(Semaphore::new(limits::CONNECTION_LARGE_BYTES)));
-        Share(Arc::new(Connection { all: self.clone(), own, room: Notify::new(), reads, large }), requester)
+        let (own, large, light) = Default::default();
+        Share(Arc::new(Connection { all: self.clone(), own, room: Notify::new(), reads, large, light }), requester)
     }
 
     fn counters_of(&self, requester: Requester) -> Arc<RequesterCounters> {
@@ -196,7 +205,9 @@ struct Connection {
     /// Limits the reads of this connection at one time.
     reads: Arc<Semaphore>,
     /// Limits the memory of the large requests that are worked on.
-    large: Arc<Semaphore>,
+    large: WorkBuffer,
+    /// Its part of the node's reserve.
+    light: WorkBuffer,
 }
 
 /// The counters of one connection.
@@ -265,9 +276,13 @@ impl Share {
     /// # Errors
     /// `RESOURCE_EXHAUSTED`: there is no room for it.
     pub fn partial(&self, bytes: usize) -> Result<Partial, Status> {
+        Ok(self.wait_with(bytes)?)
+    }
+
+    /// Counts an unfinished request of so many `bytes`.
+    pub(super) fn wait_with(&self, bytes: usize) -> Result<Partial, Refusal> {
         let mut partial = self.wait().ok_or_else(Refusal::too_many_requests)?;
-        partial.add(bytes)?;
-        Ok(partial)
+        partial.grow(bytes).then_some(partial).ok_or_else(Refusal::too_many_requests)
     }
 
     /// Waits until no other message of this requester is decompressed. So requesters take turns.
@@ -291,28 +306,6 @@ impl Share {
     pub(super) async fn permit_to_read(&self) -> Option<OwnedSemaphorePermit> {
         // The semaphore is never closed.
         self.0.reads.clone().acquire_owned().await.ok()
-    }
-
-    /// Waits until a request may be worked on, which was sent in `bytes` and takes up `memory` more once it is decoded. Until then
-    /// it counts as unfinished. A small request needs no permit.
-    pub(super) async fn permit_to_work(
-        &self,
-        bytes: usize,
-        memory: usize,
-    ) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
-        if bytes + memory < limits::LARGE_REQUEST_BYTES {
-            return Ok(None);
-        }
-        let permits = (bytes + memory).min(limits::CONNECTION_LARGE_BYTES) as u32;
-        if let Ok(permit) = self.0.large.clone().try_acquire_many_owned(permits) {
-            return Ok(Some(permit));
-        }
-        let mut waiting = self.wait().ok_or_else(Refusal::too_many_requests)?;
-        if !waiting.grow(bytes) {
-            return Err(Refusal::too_many_requests());
-        }
-        // The semaphore is never closed.
-        Ok(self.0.large.clone().acquire_many_owned(permits).await.ok())
     }
 
     /// Lets a call that may have a large answer wait a little while the client has too many unread answers, and then refuses it.

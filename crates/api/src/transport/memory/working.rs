@@ -1,0 +1,160 @@
+//! Calls whose one request is decoded and not yet answered. Further ones wait undecoded, and count as unfinished.
+
+use std::sync::Arc;
+
+use ticketrail_core::limits;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::Share;
+use crate::status::Refusal;
+
+/// The size of a buffer changes, so a call takes a fraction of it, in so many parts.
+const PARTS: usize = 1 << 20;
+/// A call has the fields of its request up to three times: decoded, as a command, and as results.
+const COPIES: usize = 3;
+
+/// A buffer of a connection, a requester or the node.
+#[derive(Debug)]
+pub(super) struct WorkBuffer(Arc<Semaphore>);
+
+impl Default for WorkBuffer {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(PARTS)))
+    }
+}
+
+impl WorkBuffer {
+    /// A call that is larger than the `capacity` runs alone.
+    fn parts(bytes: usize, capacity: usize) -> u32 {
+        (bytes.min(capacity) * PARTS).div_ceil(capacity) as u32
+    }
+
+    fn try_take(&self, bytes: usize, capacity: usize) -> Option<OwnedSemaphorePermit> {
+        self.0.clone().try_acquire_many_owned(Self::parts(bytes, capacity)).ok()
+    }
+
+    async fn take(&self, bytes: usize, capacity: usize) -> Option<OwnedSemaphorePermit> {
+        // The semaphore is never closed.
+        self.0.clone().acquire_many_owned(Self::parts(bytes, capacity)).await.ok()
+    }
+}
+
+/// The sizes of a request, in bytes.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::transport) struct RequestSize {
+    pub(in crate::transport) sent: usize,
+    pub(in crate::transport) decompressed: usize,
+    /// What decoding adds.
+    pub(in crate::transport) fields: usize,
+}
+
+/// Dropping it makes room for the next call.
+#[derive(Debug, Default)]
+pub(in crate::transport) struct WorkPermit {
+    large: Option<OwnedSemaphorePermit>,
+    shared: [Option<OwnedSemaphorePermit>; 2],
+}
+
+impl WorkPermit {
+    pub(in crate::transport) fn is_large(&self) -> bool {
+        self.large.is_some()
+    }
+
+    /// A long poll has limits of its own, and must not hold up other calls while it waits.
+    pub(in crate::transport) fn begin_long_poll(&mut self) {
+        self.shared = [None, None];
+    }
+}
+
+impl Share {
+    /// Waits until a request may be worked on.
+    pub(in crate::transport) async fn permit_to_work(&self, size: RequestSize) -> Result<WorkPermit, Refusal> {
+        let (connection, requester, node) = (&*self.0, &*self.1, &*self.0.all.0);
+        let most = connection.all.buffers().in_progress();
+        let decoded = size.decompressed + size.fields;
+        let memory = limits::REQUEST_BYTES + size.decompressed + COPIES * size.fields;
+        let is_large = decoded >= limits::LARGE_REQUEST_BYTES;
+        // The first small calls of a connection pass those that wait.
+        if !is_large
+            && let Some(own) = connection.light.try_take(memory, limits::IN_PROGRESS_BYTES_MODEST)
+            && let Some(reserve) = node.light.try_take(memory, most.of_all / 2)
+        {
+            return Ok(WorkPermit { large: None, shared: [Some(own), Some(reserve)] });
+        }
+        let (mut permit, mut waiting) = (WorkPermit::default(), None);
+        let [of_requester, of_node] = &mut permit.shared;
+        let buffers = [
+            (&mut permit.large, &connection.large, decoded, limits::CONNECTION_LARGE_BYTES),
+            (of_requester, &requester.working, memory, most.of_requester),
+            (of_node, &node.working, memory, most.of_all),
+        ];
+        for (taken, buffer, bytes, capacity) in buffers.into_iter().skip(usize::from(!is_large)) {
+            *taken = buffer.try_take(bytes, capacity);
+            if taken.is_none() {
+                if waiting.is_none() {
+                    waiting = Some(self.wait_with(size.sent)?);
+                }
+                *taken = buffer.take(bytes, capacity).await;
+            }
+        }
+        Ok(permit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::super::Memory;
+    use super::*;
+
+    /// A client may have 32 MiB in progress, and the node 64 MiB.
+    fn node() -> Memory {
+        let memory = Memory::default();
+        memory.observe(1 << 30, 0);
+        memory
+    }
+
+    fn connect(memory: &Memory, host: u8) -> Share {
+        memory.share(Some([10, 0, 0, host].into()))
+    }
+
+    /// A request whose call takes so many KiB.
+    fn request(kib: usize) -> RequestSize {
+        RequestSize { sent: 100, decompressed: (kib << 10) - limits::REQUEST_BYTES - 3_000, fields: 1_000 }
+    }
+
+    /// The calls that begin at once on so many new connections.
+    fn fill(memory: &Memory, host: u8, connections: usize, kib: usize) -> Vec<WorkPermit> {
+        let calls =
+            |share: Share| (0..10_000).map_while(move |_| share.permit_to_work(request(kib)).now_or_never()?.ok());
+        (0..connections).flat_map(|_| calls(connect(memory, host))).collect()
+    }
+
+    #[test]
+    fn more_connections_give_a_client_no_more_and_more_clients_give_the_node_no_more() {
+        let memory = node();
+        let _connected = [1, 2].map(|host| connect(&memory, host));
+        let calls = [1, 2, 3].map(|host| fill(&memory, host, 100, 1_024));
+        assert_eq!(calls.each_ref().map(Vec::len), [32, 32, 0]);
+        assert_eq!(fill(&memory, 1, 1, 16).len(), 16, "a light connection passes");
+        assert_eq!(fill(&memory, 1, 1_000, 16).len(), 2_048, "all of them add half");
+        drop(calls);
+        assert_eq!(fill(&memory, 1, 1, 16).len(), 16 + 2_048, "small calls count too");
+    }
+
+    #[tokio::test]
+    async fn calls_wait_as_they_were_sent_until_too_many_do() {
+        let memory = node();
+        let share = connect(&memory, 1);
+        let mut running = fill(&memory, 1, 100, 1_024);
+        let mut next = Box::pin(share.permit_to_work(request(1_024)));
+        assert!(futures::poll!(&mut next).is_pending());
+        assert_eq!(memory.partial_bytes(), 100);
+        let refused = share.permit_to_work(RequestSize { sent: 32 << 20, ..request(1_024) }).now_or_never();
+        assert!(matches!(refused, Some(Err(refusal)) if refusal.code == tonic::Code::ResourceExhausted));
+        running[0].begin_long_poll();
+        assert!(matches!(next.now_or_never(), Some(Ok(_))));
+        assert_eq!(memory.partial_bytes(), 0);
+    }
+}
