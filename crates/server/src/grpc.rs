@@ -1,10 +1,12 @@
 //! The gRPC port and its services.
 
+mod closing;
 mod framing;
 mod trailers;
 mod written;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -35,6 +37,7 @@ use tonic::service::Routes;
 use tonic::transport::server::Connected;
 use tower::{Layer as _, ServiceExt as _};
 
+pub(crate) use self::closing::{Phase, SUBSCRIBER_LINGER};
 use self::trailers::{NeedsTrailers, OpenResponses};
 use crate::config::Config;
 use crate::connections::{CallSet, Ending, Io, Whence, until_closed};
@@ -81,7 +84,7 @@ pub(crate) struct Windows {
 pub(crate) struct Services {
     routes: Counted<NamesCluster<Transport<Routes>>>,
     pub(crate) kubemq: KubemqApi,
-    is_cut_off: watch::Sender<bool>,
+    phase: watch::Sender<Phase>,
 }
 
 impl Services {
@@ -91,7 +94,9 @@ impl Services {
         C: Io + Connected<ConnectInfo: Clone + Send + Sync>,
     {
         let (whence, needs_trailers) = (connection.connect_info(), NeedsTrailers::default());
-        let mut connection = OpenResponses::new(Box::new(connection), needs_trailers.clone());
+        let has_subscribed = Arc::new(AtomicBool::new(false));
+        let subscribes = has_subscribed.clone();
+        let connection = OpenResponses::new(Box::new(connection), needs_trailers.clone());
         let answer: Answer = Box::new(move |mut request| {
             needs_trailers.learn_from(request.headers());
             request.extensions_mut().insert(whence.clone());
@@ -99,22 +104,16 @@ impl Services {
                 && let Some(whence) = request.extensions().get::<Whence>()
             {
                 whence.shorten_buffer();
+                subscribes.store(true, Ordering::Relaxed);
             }
             self.routes.clone().oneshot(request.map(Body::new)).map(|Ok(answer)| answer.map(Body::new)).boxed()
         });
-        let mut is_cut_off = self.is_cut_off.subscribe();
-        tokio::select! {
-            () = answer_boxed(WINDOWS, &mut connection, ending, answer) => return,
-            _ = is_cut_off.wait_for(|is_cut_off| *is_cut_off) => {}
-        }
-        if let Err(error) = connection.end().await {
-            tracing::debug!(%error, "a connection has failed");
-        }
+        closing::serve(connection, ending, self.phase.subscribe(), has_subscribed, answer).await;
     }
 
-    /// Ends all calls in progress, and closes their connections.
-    pub(crate) fn cut_off(&self) {
-        self.is_cut_off.send_replace(true);
+    /// Tells all connections how far the stop has got.
+    pub(crate) fn enter(&self, phase: Phase) {
+        self.phase.send_replace(phase);
     }
 }
 
@@ -273,5 +272,5 @@ pub(crate) async fn services(
     }
     let counted = CountCalls(calls).layer(NamesCluster::new(transport.layer(routes.routes().prepare()), &handle));
     let for_json = counted.clone().map_response(|answer: http::Response<_>| answer.map(Body::new)).boxed_clone();
-    Ok((Services { routes: counted, kubemq, is_cut_off: watch::Sender::new(false) }, health, for_json))
+    Ok((Services { routes: counted, kubemq, phase: watch::Sender::default() }, health, for_json))
 }

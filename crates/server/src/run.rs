@@ -40,8 +40,6 @@ const NODE_STOP: Duration = Duration::from_secs(17);
 const RENEWALS: Duration = Duration::from_secs(3);
 /// How long a client may take to close a call that has its answer, after the node has stopped.
 const HANG_UP: Duration = Duration::from_secs(3);
-/// The last part of that time, in which calls are cut off and only their last bytes are sent.
-const LINGER: Duration = Duration::from_secs(1);
 
 /// What stands between clients and the services.
 pub(crate) struct Guards {
@@ -393,6 +391,7 @@ async fn until_stopped(
 /// Stops gracefully: reports "not ready", ends the receives and the streams, drains and flushes the node, and closes the connections.
 async fn stop(node: Node, serving: Serving, renewals: &watch::Sender<()>) -> anyhow::Result<()> {
     let Serving { services, health, follower, closing, hang_up, mut server, ended } = serving;
+    let deadline = node.handle().now() + NODE_STOP + HANG_UP;
     follower.abort();
     health.stop().await;
     let stopping = async {
@@ -410,12 +409,13 @@ async fn stop(node: Node, serving: Serving, renewals: &watch::Sender<()>) -> any
         )),
     };
     health.end().await;
+    services.enter(grpc::Phase::Stopped);
     // This fails only if the server has ended already.
     let _ = hang_up.send(());
-    if !ended && timeout(HANG_UP.saturating_sub(LINGER), &mut server).await.is_err() {
+    if !ended && timeout(HANG_UP, &mut server).await.is_err() {
         tracing::warn!("clients did not disconnect in time: closing their connections");
-        services.cut_off();
-        let _ = timeout(LINGER, &mut server).await;
+        services.enter(grpc::Phase::CutOff);
+        let _ = timeout(grpc::SUBSCRIBER_LINGER, tokio::time::timeout_at(deadline, &mut server)).await;
         server.abort();
     }
     stopped

@@ -22,7 +22,6 @@ use super::{Connections, Place, SLICE, Stay, Why};
 use crate::listen::Port;
 
 /// A socket with a short buffer takes no more while so many bytes are unsent. Those in flight do not count.
-#[cfg(target_os = "linux")]
 const SHORT_BUFFER_BYTES: u32 = 4 << 10;
 /// The length of the first bytes of HTTP/2, which every client must send.
 pub(crate) const PREFACE: usize = 24;
@@ -146,13 +145,17 @@ impl Connection {
 
     fn wrote(&self, bytes: usize) -> usize {
         self.line.carry(bytes);
+        bytes
+    }
+
+    fn prepare_write(&self) -> io::Result<()> {
         #[cfg(target_os = "linux")]
-        if self.line.wants_short_buffer.swap(false, Ordering::Relaxed)
-            && let Err(error) = socket2::SockRef::from(&self.stream).set_tcp_notsent_lowat(SHORT_BUFFER_BYTES)
+        if let limit @ 1.. = self.line.unsent_limit.swap(0, Ordering::Relaxed)
+            && let Err(error) = socket2::SockRef::from(&self.stream).set_tcp_notsent_lowat(limit)
         {
             tracing::debug!(%error, "expected to limit the unsent bytes of a socket, but cannot");
         }
-        bytes
+        self.check()
     }
 
     fn check(&self) -> io::Result<()> {
@@ -190,7 +193,7 @@ impl Whence {
     /// From now on, what is written to this connection is about to be sent. Otherwise megabytes can wait in the socket, where they hold up
     /// pings, and are lost if it closes.
     pub(crate) fn shorten_buffer(&self) {
-        self.line.wants_short_buffer.store(true, Ordering::Relaxed);
+        self.line.unsent_limit.store(SHORT_BUFFER_BYTES, Ordering::Relaxed);
     }
 
     /// Takes a place for a call on the HTTP port. `None`: there is none for the requester of `share`.
@@ -254,7 +257,7 @@ impl AsyncRead for Connection {
 
 impl AsyncWrite for Connection {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.check()?;
+        self.prepare_write()?;
         Pin::new(&mut self.stream).poll_write(context, bytes).map_ok(|bytes| self.wrote(bytes))
     }
 
@@ -263,7 +266,7 @@ impl AsyncWrite for Connection {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.check()?;
+        self.prepare_write()?;
         Pin::new(&mut self.stream).poll_write_vectored(context, slices).map_ok(|bytes| self.wrote(bytes))
     }
 

@@ -1,7 +1,7 @@
 //! The state of one connection. It counts the calls, and can close the connection.
 
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use futures::task::AtomicWaker;
@@ -28,8 +28,8 @@ pub(super) struct Line {
     pub(super) network_budget: Arc<Budget>,
     use_: Mutex<Use>,
     cut: AtomicBool,
-    /// Asks the next write to limit the unsent bytes in the socket.
-    pub(super) wants_short_buffer: AtomicBool,
+    /// Asks the next write to limit the unsent bytes in the socket to so many. 0: no change.
+    pub(super) unsent_limit: AtomicU32,
     /// The bytes that it has ever read and written.
     carried: AtomicUsize,
     /// Its part of the buffers, once it is served.
@@ -75,7 +75,7 @@ impl Line {
             network_budget,
             use_,
             cut: AtomicBool::new(false),
-            wants_short_buffer: AtomicBool::new(false),
+            unsent_limit: AtomicU32::new(0),
             carried: AtomicUsize::new(0),
             share: OnceLock::new(),
             reader: AtomicWaker::new(),

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures::StreamExt as _;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -44,7 +45,10 @@ pub(crate) async fn each<F>(
                 let ending = Box::pin(async move {
                     tokio::select! {
                         // This cannot fail: the sender lives longer, or the server has ended.
-                        _ = told.wait_for(|told| *told) => {}
+                        _ = told.wait_for(|told| *told) => {
+                            // The kernel goes on sending the ends of the responses after the process has exited.
+                            line.unsent_limit.store(u32::MAX, Ordering::Relaxed);
+                        }
                         _ = async { gone?.await.ok() } => {}
                         () = line.idled() => {}
                     }

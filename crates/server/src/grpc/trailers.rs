@@ -5,6 +5,7 @@
 //! they may report a status in the middle of a message as `INTERNAL`, and a closed connection as `UNAVAILABLE`.
 
 use std::collections::BTreeSet;
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -42,6 +43,25 @@ impl NeedsTrailers {
     }
 }
 
+/// The state of a connection after its last write.
+#[derive(Default)]
+pub(super) struct Progress {
+    is_in_frame: AtomicBool,
+    has_sent_all_trailers: AtomicBool,
+}
+
+impl Progress {
+    /// Ready while no frame is partly written. It wakes no task, so poll it after whatever writes.
+    pub(super) fn between_frames(&self) -> impl Future<Output = ()> {
+        poll_fn(|_| if self.is_in_frame.load(Ordering::Relaxed) { Poll::Pending } else { Poll::Ready(()) })
+    }
+
+    /// Whether the client needs trailers, and has them for all responses that have begun.
+    pub(super) fn has_sent_all_trailers(&self) -> bool {
+        self.has_sent_all_trailers.load(Ordering::Relaxed)
+    }
+}
+
 /// A connection that knows which of its responses have begun and not ended.
 pub(super) struct OpenResponses {
     connection: Box<dyn Io>,
@@ -49,6 +69,7 @@ pub(super) struct OpenResponses {
     unread_preface: usize,
     incoming: Framing<9>,
     outgoing: Framing<9>,
+    progress: Arc<Progress>,
     streams: BTreeSet<[u8; 4]>,
 }
 
@@ -60,8 +81,13 @@ impl OpenResponses {
             unread_preface: PREFACE,
             incoming: Framing::frames(),
             outgoing: Framing::frames(),
+            progress: Arc::default(),
             streams: BTreeSet::new(),
         }
+    }
+
+    pub(super) fn progress(&self) -> Arc<Progress> {
+        self.progress.clone()
     }
 
     /// Ends them all, and waits until the client has closed the connection.
@@ -96,6 +122,10 @@ impl OpenResponses {
                 self.streams.insert(stream);
             }
         });
+        let is_in_frame = !self.outgoing.is_between_records();
+        let has_ended_all = self.streams.is_empty() && self.needs_trailers.0.load(Ordering::Relaxed);
+        self.progress.is_in_frame.store(is_in_frame, Ordering::Relaxed);
+        self.progress.has_sent_all_trailers.store(has_ended_all && !is_in_frame, Ordering::Relaxed);
     }
 }
 
@@ -173,6 +203,17 @@ mod tests {
         let mut received = Vec::new();
         client.read_to_end(&mut received).await?;
         Ok(received.split_off(sent))
+    }
+
+    #[tokio::test]
+    async fn a_cut_waits_for_the_end_of_the_frame() -> io::Result<()> {
+        let ((_client, server), data) = (tokio::io::duplex(1_000), frame(DATA, 0, 7, b"abc"));
+        let mut server = OpenResponses::new(Box::new(server), NeedsTrailers::default());
+        for (part, is_whole) in [(&data[..10], false), (&data[10..], true)] {
+            server.write_all(part).await?;
+            assert_eq!(futures::poll!(Box::pin(server.progress().between_frames())).is_ready(), is_whole);
+        }
+        Ok(())
     }
 
     #[tokio::test]

@@ -4,6 +4,9 @@ use ticketrail_proto::kubemq::kubemq_client::KubemqClient;
 use ticketrail_proto::kubemq::subscribe::EventsStoreType;
 use ticketrail_proto::kubemq::{Event, EventReceive, Subscribe};
 use ticketrail_proto::v1;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tonic::transport::Endpoint;
 use tonic::{Code, Streaming};
 
 use crate::cut_off::{cut, narrow};
@@ -16,8 +19,17 @@ const GROUP: &str = "orders:group:mail";
 
 /// A subscriber that does not read its stored events. Its window holds seven, and a part of the eighth.
 async fn stalled_subscriber(server: &Server, group: &str, count: u8) -> Streaming<EventReceive> {
+    stalled_on(narrow(server).user_agent("grpc-c/45.0.0").expect("an agent"), server, group, count, 7).await
+}
+
+async fn stalled_on(
+    endpoint: Endpoint,
+    server: &Server,
+    group: &str,
+    count: u8,
+    acked: u64,
+) -> Streaming<EventReceive> {
     let queue = if group.is_empty() { SUBSCRIBER } else { GROUP };
-    let endpoint = narrow(server).user_agent("grpc-c/45.0.0").expect("an agent");
     let (mut client, mut admin) =
         (KubemqClient::new(endpoint.connect().await.expect("a connection")), server.admin().await);
     let request = events::stored("orders", "mail", EventsStoreType::StartNewOnly);
@@ -43,7 +55,7 @@ async fn stalled_subscriber(server: &Server, group: &str, count: u8) -> Streamin
         assert!(client.send_event(event).await.expect("an answer").into_inner().sent);
     }
     admin.resume_queue(v1::ResumeQueueRequest { queue: queue.into(), ..Default::default() }).await.expect("a resume");
-    until_async("the written ones are acked", async || stats(server, queue).await.acked == 7).await;
+    until_async("the written ones are acked", async || stats(server, queue).await.acked == acked).await;
     stream
 }
 
@@ -60,6 +72,57 @@ async fn a_disconnect_releases_exactly_the_events_that_were_not_written_whole() 
     drop(stalled_subscriber(&server, "", 20).await);
     assert_eq!(rest(&server, SUBSCRIBER).await, Vec::from_iter(7..20));
     server.stop().await;
+}
+
+#[tokio::test]
+async fn grpc_js_gets_again_what_its_buffer_may_have_held() {
+    let server = Server::start().await;
+    // Forty events are written. The last 128 KiB reach into 15 of them, and 17 more may be buffered.
+    let endpoint = narrow(&server).initial_stream_window_size(368_000).user_agent("grpc-node-js/1.14.0");
+    drop(stalled_on(endpoint.expect("an agent"), &server, "", 50, 8).await);
+    assert_eq!(rest(&server, SUBSCRIBER).await, Vec::from_iter(8..50));
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_stop_sends_no_long_tail_of_released_events() {
+    let server = Server::start().await;
+    let (mut stream, address) = (stalled_subscriber(&server, "", 40).await, server.address.clone());
+    let reading = async {
+        until_async("the port is closed", async || TcpStream::connect(&address).await.is_err()).await;
+        let mut count = 0;
+        while let Ok(Some(_)) = stream.message().await {
+            count += 1;
+        }
+        count
+    };
+    let (_dir, count) = tokio::join!(server.stop(), reading);
+    assert!((7..=8).contains(&count), "{count} events");
+}
+
+#[tokio::test]
+async fn a_proxy_gets_nothing_to_answer_after_the_status_of_a_stop() -> std::io::Result<()> {
+    let (server, proxy) = (Server::start().await, TcpListener::bind("127.0.0.1:0").await?);
+    let endpoint = Endpoint::from_shared(format!("http://{}", proxy.local_addr()?)).expect("an address");
+    let (mut from_server, mut to_server) = TcpStream::connect(&server.address).await?.into_split();
+    let relay = tokio::spawn(async move {
+        let ((mut from_client, mut to_client), mut sent) = (proxy.accept().await?.0.into_split(), Vec::new());
+        tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
+        while let count @ 1.. = from_server.read_buf(&mut sent).await? {
+            to_client.write_all(&sent[sent.len() - count..]).await?;
+        }
+        std::io::Result::Ok(sent)
+    });
+    let _stream = stalled_on(endpoint.user_agent("grpc-c/45.0.0").expect("an agent"), &server, "", 3, 3).await;
+    server.stop().await;
+    let sent = relay.await??;
+    let (mut frames, mut last) = (&sent[..], None);
+    while let [high, middle, low, kind, flags, ..] = *frames {
+        last = Some((kind, flags));
+        frames = &frames[9 + u32::from_be_bytes([0, high, middle, low]) as usize..];
+    }
+    assert_eq!(last, Some((1, 5)), "headers that end their stream");
+    Ok(())
 }
 
 #[tokio::test]

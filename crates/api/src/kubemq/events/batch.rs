@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use prost::Message as _;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -16,6 +17,18 @@ const RENEWALS: u32 = 4;
 const SHORTEST_RENEWAL: Duration = Duration::from_millis(250);
 /// When the server stops, a subscriber has this long to read the events that the transport has taken.
 const LAST_EVENTS: Duration = Duration::from_secs(1);
+/// grpc-js buffers up to so many events, and so many bytes behind them.
+const BUFFERED_EVENTS: usize = 17;
+const BUFFERED_BYTES: usize = 128 << 10;
+
+/// What decides how the events of a subscriber are settled.
+#[derive(Clone, Copy)]
+pub(super) struct Subscriber {
+    /// A member of a group that reads nothing for the length of a lease leaves its events to the others.
+    pub(super) is_member: bool,
+    /// grpc-js discards its buffer when a stream ends with any error.
+    pub(super) discards_buffer: bool,
+}
 
 /// In the extensions of a response: the server must count its messages as they are written to the connection, and drop all clones
 /// once no more can be written.
@@ -60,16 +73,17 @@ impl Batches {
         events: &[Taken],
         work: &Work,
         written: &watch::Receiver<usize>,
-        is_member: bool,
+        subscriber: Subscriber,
     ) -> Option<JoinHandle<()>> {
         let first = events.first().filter(|event| !event.lease.token.is_empty())?;
         let batch = Batch {
             work: work.of_server(),
             leases: events.iter().map(|event| event.lease.clone()).collect(),
+            sizes: events.iter().map(|event| event.message.encoded_len()).collect(),
             position: *written.borrow(),
             written: written.clone(),
             renew_every: (Duration::from_millis(first.remaining_ms) / RENEWALS).max(SHORTEST_RENEWAL),
-            is_member,
+            subscriber,
             _open: self.open.subscribe(),
         };
         Some(tokio::spawn(batch.settle(self.stopping())))
@@ -78,14 +92,14 @@ impl Batches {
 
 struct Batch {
     work: Work,
-    /// Those that are not settled.
+    /// Those that are not settled, and the sizes of their events.
     leases: Vec<Lease>,
+    sizes: Vec<usize>,
     /// How many events of the stream come before them.
     position: usize,
     written: watch::Receiver<usize>,
     renew_every: Duration,
-    /// A member of a group that reads nothing for the length of a lease leaves its events to the others.
-    is_member: bool,
+    subscriber: Subscriber,
     _open: watch::Receiver<()>,
 }
 
@@ -95,22 +109,38 @@ impl Batch {
             stopping.closed().await;
             sleep(LAST_EVENTS).await;
         });
-        let (end, mut idle_renewals) = (self.position + self.leases.len(), 0);
-        while !self.is_member || idle_renewals < RENEWALS {
+        let (end, mut seen, mut idle_renewals) = (self.position + self.leases.len(), self.position, 0);
+        while !self.subscriber.is_member || idle_renewals < RENEWALS {
             tokio::select! {
                 // This also returns when the stream has ended.
                 _ = self.written.wait_for(|written| *written >= end) => break,
                 () = &mut stopped => break,
                 () = sleep(self.renew_every) => {}
             }
-            idle_renewals = if *self.written.borrow() > self.position { 0 } else { idle_renewals + 1 };
+            let before = std::mem::replace(&mut seen, *self.written.borrow());
+            idle_renewals = if seen > before { 0 } else { idle_renewals + 1 };
             self.ack_written(&How::Extend(0)).await;
         }
         self.ack_written(&How::Release).await;
     }
 
+    /// How many of the unsettled events count as received. Until all are written, the subscriber's buffer is taken to be full.
+    fn received(&self) -> usize {
+        let written = self.written.borrow().saturating_sub(self.position).min(self.leases.len());
+        if written == self.leases.len() || !self.subscriber.discards_buffer {
+            return written;
+        }
+        let mut bytes = 0;
+        let before_bytes = self.sizes[..written].iter().rposition(|size| {
+            bytes += size;
+            bytes > BUFFERED_BYTES
+        });
+        before_bytes.unwrap_or(0).saturating_sub(BUFFERED_EVENTS)
+    }
+
     async fn ack_written(&mut self, rest: &How) {
-        let count = self.written.borrow().saturating_sub(self.position).min(self.leases.len());
+        let count = self.received();
+        self.sizes.drain(..count);
         let written: Vec<_> = self.leases.drain(..count).collect();
         self.position += count;
         tokio::join!(self.work.settle_for_client(&written, &How::Ack), self.work.settle_for_client(&self.leases, rest));

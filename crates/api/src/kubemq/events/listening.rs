@@ -21,7 +21,7 @@ use tokio::time::sleep;
 use tonic::{Code, Request, Response, Status};
 
 use super::Channel;
-use super::batch::{Batches, Written};
+use super::batch::{Batches, Subscriber, Written};
 use super::generated_id::is_generated;
 use super::presence::{self, Presence, Subscribers};
 use super::subscription::Subscription;
@@ -38,6 +38,9 @@ use crate::transport::{Held, Outbox, Receiving, Share};
 const EVENTS: u32 = 100;
 /// The same for a member of a group: the other members want some, too.
 const EVENTS_OF_MEMBER: u32 = 10;
+/// After so many bytes of leased events, the transport must write them. What it has taken is sent even after a release, and delays the
+/// status of a stop.
+const AHEAD_BYTES: usize = 64 << 10;
 /// A stream ends after so many receives in a row without room, which take up to 20 s.
 const REFUSALS: usize = 4;
 /// Under this tag SDKs look for the client that has published an event.
@@ -50,13 +53,15 @@ struct Listening {
     channel: Channel,
     /// Events that were received, each counted as unsent. The first one goes next.
     ready: VecDeque<(Taken, Held)>,
-    is_member: bool,
+    subscriber: Subscriber,
     batches: Batches,
     /// Settles the leases of the last receive, and outlives the stream.
     batch: Option<JoinHandle<()>>,
     /// How many events the transport has taken, and how many it has written.
     given: usize,
     written: watch::Receiver<usize>,
+    /// The bytes that it has taken since it had written all.
+    ahead: usize,
     closing: Closing,
     share: Share,
     outbox: Outbox,
@@ -75,6 +80,8 @@ pub(in crate::kubemq) async fn serve(
 ) -> Result<Response<Outgoing<EventReceive>>, Status> {
     let (share, timeout) = (Share::of(&request), call::timeout(request.metadata()));
     let receiving = share.receive().ok_or_else(Refusal::too_many_receives)?;
+    let agent = request.metadata().get("user-agent").and_then(|agent| agent.to_str().ok());
+    let discards_buffer = agent.is_some_and(|agent| agent.contains("grpc-node-js/"));
     let request = request.into_inner();
     let is_stored = is_stored(&request)?;
     let (start, start_value) = (request.events_store_type_data(), request.events_store_type_value);
@@ -116,10 +123,11 @@ pub(in crate::kubemq) async fn serve(
         receive,
         channel,
         ready: VecDeque::new(),
-        is_member: !group.is_empty(),
+        subscriber: Subscriber { is_member: !group.is_empty(), discards_buffer },
         batches,
         batch: None,
         given: 0,
+        ahead: 0,
         written: written.subscribe(),
         share,
         outbox: outbox.clone(),
@@ -159,6 +167,13 @@ impl Listening {
             return None;
         }
         loop {
+            if self.batch.is_some() && self.ahead >= AHEAD_BYTES {
+                let mut closing = self.closing.clone();
+                tokio::select! {
+                    () = closing.closed() => {}
+                    () = self.all_written() => {}
+                }
+            }
             // Their batch has released these events, or is about to.
             if self.batch.as_ref().is_some_and(|batch| batch.is_finished() || *self.closing.0.borrow()) {
                 self.ready.clear();
@@ -179,13 +194,18 @@ impl Listening {
         }
     }
 
+    async fn all_written(&mut self) {
+        // This fails only once the stream has ended.
+        let _ = self.written.wait_for(|written| *written >= self.given).await;
+        self.ahead = 0;
+    }
+
     /// Waits for events.
     async fn more(&mut self) -> Result<(), Refusal> {
         if let Some(batch) = self.batch.take() {
             let _ = batch.await;
         }
-        // This fails only once the stream has ended.
-        let _ = self.written.wait_for(|written| *written >= self.given).await;
+        self.all_written().await;
         // If the queue of a subscriber that listens is gone, its presence makes another one.
         let auto_create = !self.channel.is_stored;
         // Before entry format 12, an ack at once needs room for the largest answer. A lease needs it only for its own.
@@ -198,7 +218,7 @@ impl Listening {
             Ok(received) => {
                 self.refusals = 0;
                 let events: Vec<_> = received.deliveries.into_iter().map(|event| self.taken(event)).collect();
-                self.batch = self.batches.start(&events, &self.work, &self.written, self.is_member);
+                self.batch = self.batches.start(&events, &self.work, &self.written, self.subscriber);
                 for taken in events {
                     let held = self.share.hold_anyway(taken.message.encoded_len());
                     self.ready.push_back((taken, held));
@@ -239,6 +259,7 @@ impl Listening {
         let event = event(&message.channel.clone(), message);
         self.outbox.put(held);
         self.given += 1;
+        self.ahead = self.ahead.saturating_add(event.encoded_len());
         event
     }
 }
