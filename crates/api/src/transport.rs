@@ -231,8 +231,10 @@ where
                 }
                 None => (working, Body::new(messages)),
             };
-            if may_wait && let Some(working) = &mut working {
-                working.begin_long_poll();
+            if (may_wait || reads)
+                && let Some(working) = &mut working
+            {
+                working.leave_shared_buffers();
             }
             let body = match expiry.take_if(|_| streams) {
                 Some(expiry) => Expiring::requests(body, expiry),
@@ -311,13 +313,33 @@ mod tests {
             for _ in 0..5_000 {
                 let request =
                     http::Request::post(format!("/ticketrail.v1.QueueService/{method}")).extension(share.clone());
-                let request = request.body(Body::new(Pieces([vec![0; 5].into()].into(), false)));
+                let request = request.body(Body::new(Pieces([vec![0; 5].into()].into(), true)));
                 let mut call = layer.layer(service_fn(hangs)).call(request.expect("a request"));
                 assert!(futures::poll!(&mut call).is_pending());
                 calls.push(call);
             }
             assert_eq!(memory.partial_bytes() > 0, holds_up, "{method}");
         }
+    }
+
+    #[tokio::test]
+    async fn reads_that_have_given_their_turn_away_hold_up_no_others() {
+        let memory = Memory::default();
+        memory.observe(1 << 30, 0);
+        let layer = TransportLayer::new(memory.clone(), &[ticketrail_proto::FILE_DESCRIPTOR_SET]).expect("services");
+        let (share, mut calls) = (memory.share(None), Vec::new());
+        let waits = |request: http::Request<Body>| {
+            request.extensions().get::<ReadTurn>().expect("a turn").give_away();
+            std::future::pending::<Result<http::Response<Body>, Infallible>>()
+        };
+        for _ in 0..5_000 {
+            let request = http::Request::post("/ticketrail.v1.QueueService/Peek").extension(share.clone());
+            let request = request.body(Body::new(Pieces([vec![0; 5].into()].into(), true)));
+            let mut call = layer.layer(service_fn(waits)).call(request.expect("a request"));
+            assert!(futures::poll!(tokio::task::unconstrained(&mut call)).is_pending());
+            calls.push(call);
+        }
+        assert_eq!(memory.partial_bytes(), 0);
     }
 
     #[tokio::test(start_paused = true)]

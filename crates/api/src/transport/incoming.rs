@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -96,7 +96,25 @@ impl WholeMessages {
         self.read = poll_fn(|context| Pin::new(&mut *self).poll_frame(context)).await;
         let fields = self.size.as_ref().filter(|_| matches!(self.read, Some(Ok(_))))?.estimate();
         let size = RequestSize { sent: self.whole_bytes, decompressed: self.whole_bytes, fields };
-        self.share.permit_to_work(size).await.map_err(|refusal| self.read = Some(Err(refusal.into()))).ok()
+        let permit = match self.ended().await {
+            Ok(()) => self.share.permit_to_work(size).await.map_err(Status::from),
+            Err(status) => Err(status),
+        };
+        permit.map_err(|status| self.read = Some(Err(status))).ok()
+    }
+
+    /// Waits for the end of a request that has its one message. tonic would do that without a timeout, while the call holds its permit.
+    async fn ended(&mut self) -> Result<(), Status> {
+        let mut rest = std::mem::take(&mut self.inner);
+        let mut end = pin!(async {
+            while poll_fn(|context| Pin::new(&mut rest).poll_frame(context)).await.transpose()?.is_some() {}
+            Ok(())
+        });
+        if let Poll::Ready(ended) = futures::poll!(&mut end) {
+            return ended;
+        }
+        let _waiting = self.share.wait_with(self.whole_bytes)?;
+        tokio::time::timeout(TIMEOUT, end).await.map_err(|_| Refusal::request_timeout(TIMEOUT))?
     }
 
     /// Adds bytes that have arrived.
@@ -345,6 +363,17 @@ pub(super) mod tests {
         assert!(request(1 << 10).begun().now_or_never().is_some());
         drop(first);
         assert_eq!((second.await.is_some(), memory.partial_bytes()), (true, 0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_without_an_end_gets_no_permit_and_times_out() {
+        let (memory, pieces) = (Memory::default(), Pieces([Bytes::from(framed(&[""]))].into(), false));
+        let mut request = WholeMessages::new(Body::new(pieces), memory.share(None), Some(size_of_enqueue()));
+        let mut begun = Box::pin(request.begun());
+        assert!(futures::poll!(&mut begun).is_pending());
+        assert_eq!(memory.partial_bytes(), HEAD);
+        assert!(begun.await.is_none());
+        assert!(matches!(request.read, Some(Err(_))));
     }
 
     #[tokio::test]

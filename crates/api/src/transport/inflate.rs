@@ -5,6 +5,7 @@ use std::io::Read as _;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use flate2::read::GzDecoder;
@@ -14,10 +15,10 @@ use tokio::sync::Semaphore;
 use tokio::task::{JoinSet, spawn_blocking};
 use tonic::Status;
 
-use super::Share;
 use super::decoded_size::DecodedSize;
 use super::incoming::{HEAD, WholeMessages};
 use super::memory::{RequestSize, WorkPermit};
+use super::{Pressure, Share};
 use crate::MESSAGE_BYTES;
 use crate::status::Refusal;
 
@@ -59,12 +60,19 @@ impl Inflater {
         let turn = self.turn.clone().acquire_owned().await;
         let unpacked = spawn_blocking(move || {
             // The thread keeps the turn, also if the client hangs up.
-            let _turn = turn;
-            unpack(&packed, MESSAGE_BYTES)
+            (unpack(&packed, MESSAGE_BYTES), turn)
         });
         // The thread fails only while the server stops.
-        let whole = unpacked.await.map_err(|_| Refusal::too_many_compressed())??;
-        whole.ok_or_else(Refusal::inflates_too_much)
+        let (whole, _turn) = unpacked.await.map_err(|_| Refusal::too_many_compressed())?;
+        let whole = whole?.ok_or_else(Refusal::inflates_too_much)?;
+        // Reading less from the sockets hardly slows down requests that compress well.
+        let bytes_per_ms = match share.pressure() {
+            Pressure::Low => return Ok(whole),
+            Pressure::High => 100_000,
+            Pressure::Critical => 10_000,
+        };
+        tokio::time::sleep(Duration::from_millis(whole.len() as u64 / bytes_per_ms)).await;
+        Ok(whole)
     }
 }
 
@@ -163,6 +171,7 @@ impl Inflated {
         self.inflating = None;
         let (whole, size) = whole?;
         self.inflated = Some(size);
+        self.share.add_decompressed(whole.len());
         Poll::Ready(Ok(Some(whole)))
     }
 }
@@ -272,6 +281,19 @@ mod tests {
             (ticketrail_node::Clock::system().now(), ticketrail_core::limits::FREE_FIELDS + 100_000);
         read(framed(1, &gzip(&[0x78, 0].repeat(fields)))).await.expect("plain");
         assert_eq!(started.elapsed().as_millis(), 100);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn decompressed_bytes_count_and_come_slowly_while_memory_is_short() {
+        for (used, ms) in [(0, 0), (600, 10), (700, 100)] {
+            let memory = Memory::default();
+            memory.observe(800 << 20, used << 20);
+            let (share, sent) = (memory.share(None), Bytes::from(framed(1, &gzip(&vec![0; 1_000_000]))));
+            let messages = WholeMessages::new(Body::new(Pieces([sent].into(), true)), share.clone(), None);
+            let started = ticketrail_node::Clock::system().now();
+            Inflated::new(messages, None, Arc::default(), share.clone()).begun(None).await;
+            assert_eq!((started.elapsed().as_millis(), share.decompressed_bytes()), (ms, HEAD + 1_000_000));
+        }
     }
 
     #[tokio::test]

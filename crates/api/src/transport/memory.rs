@@ -213,6 +213,7 @@ struct Connection {
 /// The counters of one connection.
 #[derive(Debug, Default)]
 struct ConnectionCounters {
+    decompressed: AtomicUsize,
     unsent: AtomicUsize,
     partial: AtomicUsize,
     waiting: AtomicUsize,
@@ -269,6 +270,19 @@ impl Share {
             .iter()
             .map(|bytes| bytes.load(Ordering::Relaxed))
             .sum()
+    }
+
+    /// The bytes that the requests of this connection have ever been decompressed to.
+    pub fn decompressed_bytes(&self) -> usize {
+        self.0.own.decompressed.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn add_decompressed(&self, bytes: usize) {
+        self.0.own.decompressed.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn pressure(&self) -> Pressure {
+        self.0.all.pressure()
     }
 
     /// Counts a request of which so many `bytes` have come, for a protocol other than gRPC.

@@ -107,11 +107,16 @@ impl Line {
         self.carried.fetch_add(bytes, Ordering::Relaxed);
     }
 
+    /// Those bytes, and what its requests were decompressed to.
+    fn carried(&self) -> usize {
+        self.carried.load(Ordering::Relaxed).wrapping_add(self.share.get().map_or(0, Share::decompressed_bytes))
+    }
+
     /// About how much memory it may hold, in bytes. Beside what the buffers count, each open call can keep a copy of its largest
     /// message. That message is no larger than what the connection has carried since the call began.
     pub(super) fn weight(&self) -> usize {
         let use_ = self.use_.lock();
-        let carried = self.carried.load(Ordering::Relaxed);
+        let carried = self.carried();
         let during_calls = use_.calls.wrapping_mul(carried).wrapping_sub(use_.carried_before);
         let kept = during_calls.min(carried).min(use_.calls.saturating_mul(BUFFER_BYTES));
         (use_.calls + 1) * CALL_BYTES + kept + self.share.get().map_or(0, Share::bytes)
@@ -156,7 +161,7 @@ impl Calling {
         let mut use_ = line.use_.lock();
         use_.calls += 1;
         use_.events = use_.events.saturating_add(1);
-        let carried = line.carried.load(Ordering::Relaxed);
+        let carried = line.carried();
         use_.carried_before = use_.carried_before.wrapping_add(carried);
         Self(line.clone(), carried)
     }

@@ -76,7 +76,7 @@ mod tests {
             let message = prost::Message::encode_to_vec(&message);
             let frame = [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat();
             let request = http::Request::post("/ticketrail.v1.QueueService/Enqueue").header("grpc-encoding", coding);
-            let request = request.extension(share.clone()).body(Body::new(Pieces([frame.into()].into(), false)));
+            let request = request.extension(share.clone()).body(Body::new(Pieces([frame.into()].into(), true)));
             let Ok(answer) = layer.layer(service).call(request.expect("a request")).await;
             Status::from_header_map(answer.headers()).is_none().then_some(answer)
         };

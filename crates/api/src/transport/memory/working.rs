@@ -60,8 +60,8 @@ impl WorkPermit {
         self.large.is_some()
     }
 
-    /// A long poll has limits of its own, and must not hold up other calls while it waits.
-    pub(in crate::transport) fn begin_long_poll(&mut self) {
+    /// Long polls and reads have limits of their own, and must not hold up other calls while they wait.
+    pub(in crate::transport) fn leave_shared_buffers(&mut self) {
         self.shared = [None, None];
     }
 }
@@ -153,7 +153,7 @@ mod tests {
         assert_eq!(memory.partial_bytes(), 100);
         let refused = share.permit_to_work(RequestSize { sent: 32 << 20, ..request(1_024) }).now_or_never();
         assert!(matches!(refused, Some(Err(refusal)) if refusal.code == tonic::Code::ResourceExhausted));
-        running[0].begin_long_poll();
+        running[0].leave_shared_buffers();
         assert!(matches!(next.now_or_never(), Some(Ok(_))));
         assert_eq!(memory.partial_bytes(), 0);
     }
