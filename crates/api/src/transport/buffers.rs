@@ -67,7 +67,7 @@ impl Buffers {
         self.share(12, limits::PARTIAL_BYTES_ALL)
     }
 
-    /// For the requests of streams that are in progress. Other calls have a buffer of the same size.
+    /// For the requests of streams that are in progress. Other calls have two buffers of the same size.
     pub(super) fn in_progress(self) -> Buffer {
         self.share(12, limits::IN_PROGRESS_BYTES_ALL)
     }
@@ -77,7 +77,7 @@ impl Buffers {
         self.share(6, limits::UNSENT_BYTES_ALL)
     }
 
-    /// One of so many `parts` of the spare memory. The four buffers have 5/12 of it, and 5/8 with what light connections may add.
+    /// One of so many `parts` of the spare memory. The five buffers have half of it, and 17/24 with what light connections may add.
     fn share(self, parts: usize, most: usize) -> Buffer {
         let of_all = (self.limit.saturating_sub(OWN_BYTES) / parts).clamp(LARGEST / 2 * 3, most);
         let shrinks = if self.pressure() == Pressure::Low { 1 } else { 2 };

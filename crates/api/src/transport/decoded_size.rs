@@ -9,6 +9,7 @@ use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, FileDescriptorSet};
 use ticketrail_core::limits;
 
+use super::memory::Class;
 use crate::status::Refusal;
 
 /// The turn of a message with many fields, for each further one: four times what it takes to decode a tag.
@@ -21,8 +22,16 @@ const DEPTH: usize = 99;
 /// The types of all messages, as far as the estimate needs them.
 #[derive(Debug, Default)]
 pub(super) struct Types {
-    /// The estimated memory of each message, and the types of its fields.
-    types: Vec<(usize, BTreeMap<u64, Field>)>,
+    types: Vec<MessageType>,
+}
+
+#[derive(Debug)]
+struct MessageType {
+    /// Its estimated memory.
+    memory: usize,
+    fields: BTreeMap<u64, Field>,
+    /// The class that it gives to a request.
+    class: Option<Class>,
 }
 
 /// What a field holds.
@@ -60,8 +69,12 @@ impl Types {
             };
             message.field.iter().filter_map(field).collect()
         };
-        let types = found.iter().map(|(_, message)| (FIELD * (1 + message.field.len()), fields(message))).collect();
-        (Self { types }, numbers)
+        let types = found.iter().map(|(name, message)| MessageType {
+            memory: FIELD * (1 + message.field.len()),
+            fields: fields(message),
+            class: Class::of_type(name),
+        });
+        (Self { types: types.collect() }, numbers)
     }
 }
 
@@ -80,6 +93,8 @@ pub(super) struct DecodedSize {
     root: usize,
     size: usize,
     fields: usize,
+    /// The class of the messages in the request, if any has one.
+    class: Option<Class>,
     /// How many bytes of the request were read.
     at: u64,
     /// The messages in the request that are being read, the innermost last: the type of each, and where it ends.
@@ -107,12 +122,12 @@ enum Next {
 impl DecodedSize {
     /// For requests of the type `root`.
     pub(super) fn new(types: Arc<Types>, root: usize) -> Self {
-        Self { types, root, size: 0, fields: 0, at: 0, open: Vec::new(), next: Next::Key, number: (0, 0) }
+        Self { types, root, size: 0, fields: 0, class: None, at: 0, open: Vec::new(), next: Next::Key, number: (0, 0) }
     }
 
     /// Begins with the next message.
     pub(super) fn restart(&mut self) {
-        (self.size, self.fields, self.at) = (0, 0, 0);
+        (self.size, self.fields, self.class, self.at) = (0, 0, None, 0);
         self.open.clear();
         (self.next, self.number) = (Next::Key, (0, 0));
     }
@@ -125,6 +140,11 @@ impl DecodedSize {
     /// The estimate so far, in bytes.
     pub(super) fn estimate(&self) -> usize {
         self.size
+    }
+
+    /// The class of the request so far.
+    pub(super) fn class(&self) -> Class {
+        self.class.or(self.types.types.get(self.root).and_then(|root| root.class)).unwrap_or_default()
     }
 
     /// How long a turn the message needs before it is decoded. `None`: it has few fields.
@@ -168,7 +188,7 @@ impl DecodedSize {
             Next::Key => {
                 self.fields += 1;
                 let of = self.open.last().map_or(self.root, |(of, _)| *of);
-                let field = self.types.types.get(of).and_then(|(_, fields)| fields.get(&(number >> 3)));
+                let field = self.types.types.get(of).and_then(|of| of.fields.get(&(number >> 3)));
                 match number & 7 {
                     // No field has the number 0.
                     _ if number >> 3 == 0 => Next::Unknown,
@@ -181,7 +201,10 @@ impl DecodedSize {
             }
             Next::Length(field) => {
                 let memory = match field {
-                    Some(Field::Message(of)) => self.types.types.get(of).map_or(0, |(memory, _)| *memory),
+                    Some(Field::Message(of)) => self.types.types.get(of).map_or(0, |of| {
+                        self.class = [self.class, of.class].into_iter().flatten().reduce(Class::and);
+                        of.memory
+                    }),
                     Some(Field::Text) => FIELD,
                     // Unknown fields are not kept, and numbers take up hardly more than they were sent in.
                     Some(Field::Number) | None => 0,
@@ -212,7 +235,7 @@ impl DecodedSize {
 #[cfg(test)]
 mod tests {
     use prost::Message as _;
-    use ticketrail_proto::{FILE_DESCRIPTOR_SET, v1};
+    use ticketrail_proto::{FILE_DESCRIPTOR_SET, kubemq, v1};
 
     use super::*;
 
@@ -253,6 +276,30 @@ mod tests {
                 .add(&bytes)
                 .is_err_and(|refusal| refusal.message.contains("48 MiB"))
         );
+    }
+
+    #[test]
+    fn new_messages_and_settlements_decide_the_class() {
+        let class = |name: &str, request: Vec<u8>| {
+            let mut size = size_of(name);
+            size.add(&request).expect("small");
+            size.class()
+        };
+        let commit = |request: v1::CommitRequest| class(".ticketrail.v1.CommitRequest", request.encode_to_vec());
+        let enqueue = vec![v1::Enqueue { message: Some(v1::NewMessage::default()), ..Default::default() }];
+        let publish = vec![v1::Publish { event: Some(v1::NewEvent::default()), ..Default::default() }];
+        let batch = kubemq::QueueMessagesBatchRequest { messages: vec![Default::default()], ..Default::default() };
+        let entering = [
+            commit(v1::CommitRequest { enqueue: enqueue.clone(), ..Default::default() }),
+            commit(v1::CommitRequest { publish, ..Default::default() }),
+            class(".kubemq.QueueMessagesBatchRequest", batch.encode_to_vec()),
+            class(".kubemq.Event", Vec::new()),
+            class(".ticketrail.v1.StartSagaRequest", Vec::new()),
+        ];
+        assert_eq!(entering, [Class::Entering; 5]);
+        let settles = v1::CommitRequest { settle: vec![Default::default(); 2], ..Default::default() };
+        assert_eq!(commit(v1::CommitRequest { enqueue, ..settles.clone() }), Class::Mixed);
+        assert_eq!([commit(settles), class(".ticketrail.v1.ReceiveRequest", Vec::new())], [Class::Serving; 2]);
     }
 
     #[test]

@@ -94,8 +94,9 @@ impl WholeMessages {
     /// permit until it has its answer.
     pub(super) async fn begun(&mut self) -> Option<WorkPermit> {
         self.read = poll_fn(|context| Pin::new(&mut *self).poll_frame(context)).await;
-        let fields = self.size.as_ref().filter(|_| matches!(self.read, Some(Ok(_))))?.estimate();
-        let size = RequestSize { sent: self.whole_bytes, decompressed: self.whole_bytes, fields };
+        let decoded = self.size.as_ref().filter(|_| matches!(self.read, Some(Ok(_))))?;
+        let (fields, class) = (decoded.estimate(), decoded.class());
+        let size = RequestSize { sent: self.whole_bytes, decompressed: self.whole_bytes, fields, class };
         let permit = match self.ended().await {
             Ok(()) => self.share.permit_to_work(size).await.map_err(Status::from),
             Err(status) => Err(status),

@@ -155,9 +155,10 @@ impl Inflated {
                 none.insert(Box::pin(async move {
                     let sent = whole.len();
                     let whole = inflater.inflate(whole.slice(HEAD..), share.clone()).await?;
-                    let mut request = RequestSize { sent, decompressed: whole.len(), fields: 0 };
+                    let mut request = RequestSize { sent, decompressed: whole.len(), ..RequestSize::default() };
                     if let Some(mut size) = size {
                         request.fields = size.add(&whole[HEAD..])?;
+                        request.class = size.class();
                         if let Some(length) = size.turn() {
                             let _waiting = share.wait_with(whole.len())?;
                             share.turn_to_decode(length).await;
@@ -262,7 +263,7 @@ mod tests {
     async fn a_request_needs_a_permit_for_its_real_size_and_waits_compressed() {
         let (memory, plain) = (Memory::default(), vec![0; QUICK_BYTES]);
         let (share, sent) = (memory.share(None), Bytes::from(framed(1, &gzip(&plain))));
-        let earlier = share.permit_to_work(RequestSize { sent: 0, decompressed: MESSAGE_BYTES, fields: 0 }).await;
+        let earlier = share.permit_to_work(RequestSize { decompressed: MESSAGE_BYTES, ..RequestSize::default() }).await;
         let messages = WholeMessages::new(Body::new(Pieces([sent.clone()].into(), true)), share.clone(), None);
         let mut body = Inflated::new(messages, Some(size_of_enqueue()), Arc::default(), share);
         let mut begun = Box::pin(body.begun(None));

@@ -21,8 +21,8 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 pub(crate) use self::held::{Held, Outbox};
-use self::working::WorkBuffer;
-pub(super) use self::working::{RequestSize, WorkPermit};
+pub(super) use self::working::{Class, RequestSize, WorkPermit};
+use self::working::{PerClass, WorkBuffer};
 use super::ReadTurn;
 use super::buffers::{Buffers, Pressure};
 use crate::call;
@@ -59,7 +59,7 @@ struct ServerCounters {
     streams: AtomicUsize,
     max_streams: usize,
     /// Calls in progress, and the reserve for those of light connections.
-    working: WorkBuffer,
+    working: PerClass,
     light: WorkBuffer,
     /// The addresses that have a connection, and the identities that have a call.
     requesters: Mutex<HashMap<Requester, Weak<RequesterCounters>>>,
@@ -105,7 +105,7 @@ struct RequesterCounters {
     inflating: tokio::sync::Mutex<()>,
     /// Held by the request with many fields that is decoded next.
     decoding: tokio::sync::Mutex<()>,
-    working: WorkBuffer,
+    working: PerClass,
 }
 
 impl Default for Memory {
@@ -130,7 +130,7 @@ impl Memory {
             receives: waiting_receives.div_ceil(2),
             streams: AtomicUsize::new(0),
             max_streams: waiting_receives.max(limits::STREAMS),
-            working: WorkBuffer::default(),
+            working: PerClass::default(),
             light: WorkBuffer::default(),
             requesters: Mutex::default(),
         }))
@@ -161,8 +161,8 @@ impl Memory {
     pub fn share(&self, from: Option<IpAddr>) -> Share {
         let requester = from.map(|from| self.counters_of(Requester::at(from))).unwrap_or_default();
         let reads = Arc::new(Semaphore::new(limits::CONNECTION_READS));
-        let (own, large, light) = Default::default();
-        Share(Arc::new(Connection { all: self.clone(), own, room: Notify::new(), reads, large, light }), requester)
+        let (own, room, large, turn, light) = Default::default();
+        Share(Arc::new(Connection { all: self.clone(), own, room, reads, large, turn, light }), requester)
     }
 
     fn counters_of(&self, requester: Requester) -> Arc<RequesterCounters> {
@@ -205,7 +205,9 @@ struct Connection {
     /// Limits the reads of this connection at one time.
     reads: Arc<Semaphore>,
     /// Limits the memory of the large requests that are worked on.
-    large: WorkBuffer,
+    large: PerClass,
+    /// Held by its one call that may wait for the shared buffers. So connections take turns.
+    turn: PerClass,
     /// Its part of the node's reserve.
     light: WorkBuffer,
 }

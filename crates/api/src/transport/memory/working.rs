@@ -1,17 +1,76 @@
 //! Calls whose one request is decoded and not yet answered. Further ones wait undecoded, and count as unfinished.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use ticketrail_core::limits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::Share;
+use super::{Partial, Share};
 use crate::status::Refusal;
 
 /// The size of a buffer changes, so a call takes a fraction of it, in so many parts.
 const PARTS: usize = 1 << 20;
 /// A call has the fields of its request up to three times: decoded, as a command, and as results.
 const COPIES: usize = 3;
+
+/// Each class has its own buffers, so that no settlement waits behind new messages. The log gives it the same priority.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::transport) enum Class {
+    /// New messages, events and sagas, without a settlement.
+    Entering,
+    /// A commit with both.
+    Mixed,
+    /// All other requests.
+    #[default]
+    Serving,
+}
+
+impl Class {
+    /// The class of a request that has a message with this full name.
+    pub(in crate::transport) fn of_type(name: &str) -> Option<Self> {
+        match name {
+            ".ticketrail.v1.NewMessage"
+            | ".ticketrail.v1.NewEvent"
+            | ".ticketrail.v1.StartSagaRequest"
+            | ".kubemq.QueueMessage"
+            | ".kubemq.Event" => Some(Self::Entering),
+            ".ticketrail.v1.Settlement" => Some(Self::Serving),
+            _ => None,
+        }
+    }
+
+    /// The class of a request with messages of both classes.
+    pub(in crate::transport) fn and(self, other: Self) -> Self {
+        if self == other { self } else { Self::Mixed }
+    }
+
+    /// Its part of a buffer of so many `bytes`. New messages have one buffer, and the other classes divide a second one.
+    fn part_of(self, bytes: usize) -> usize {
+        match self {
+            Self::Entering => bytes,
+            Self::Mixed | Self::Serving => bytes / 2,
+        }
+    }
+}
+
+/// One buffer for each [`Class`].
+#[derive(Debug, Default)]
+pub(super) struct PerClass {
+    entering: WorkBuffer,
+    mixed: WorkBuffer,
+    serving: WorkBuffer,
+}
+
+impl PerClass {
+    fn of(&self, class: Class) -> &WorkBuffer {
+        match class {
+            Class::Entering => &self.entering,
+            Class::Mixed => &self.mixed,
+            Class::Serving => &self.serving,
+        }
+    }
+}
 
 /// A buffer of a connection, a requester or the node.
 #[derive(Debug)]
@@ -39,13 +98,14 @@ impl WorkBuffer {
     }
 }
 
-/// The sizes of a request, in bytes.
-#[derive(Debug, Clone, Copy)]
+/// The sizes of a request in bytes, and the class that they count for.
+#[derive(Debug, Clone, Copy, Default)]
 pub(in crate::transport) struct RequestSize {
     pub(in crate::transport) sent: usize,
     pub(in crate::transport) decompressed: usize,
     /// What decoding adds.
     pub(in crate::transport) fields: usize,
+    pub(in crate::transport) class: Class,
 }
 
 /// Dropping it makes room for the next call.
@@ -81,23 +141,36 @@ impl Share {
         {
             return Ok(WorkPermit { large: None, shared: [Some(own), Some(reserve)] });
         }
-        let (mut permit, mut waiting) = (WorkPermit::default(), None);
+        let (mut permit, mut turn, mut waiting) = (WorkPermit::default(), None, None);
         let [of_requester, of_node] = &mut permit.shared;
         let buffers = [
             (&mut permit.large, &connection.large, decoded, limits::CONNECTION_LARGE_BYTES),
-            (of_requester, &requester.working, memory, most.of_requester),
-            (of_node, &node.working, memory, most.of_all),
+            (&mut turn, &connection.turn, 1, 1),
+            (of_requester, &requester.working, memory, size.class.part_of(most.of_requester)),
+            (of_node, &node.working, memory, size.class.part_of(most.of_all)),
         ];
         for (taken, buffer, bytes, capacity) in buffers.into_iter().skip(usize::from(!is_large)) {
+            let buffer = buffer.of(size.class);
             *taken = buffer.try_take(bytes, capacity);
             if taken.is_none() {
                 if waiting.is_none() {
-                    waiting = Some(self.wait_with(size.sent)?);
+                    waiting = Some(self.place_to_wait(size.sent)?);
                 }
                 *taken = buffer.take(bytes, capacity).await;
             }
         }
         Ok(permit)
+    }
+
+    /// Counts a request that waits for its permit. Such requests stay long, and on many light connections they would fill the margin that
+    /// others need to arrive. So they pass a requester's limit only one to a connection, and the node's only for a light requester.
+    fn place_to_wait(&self, bytes: usize) -> Result<Partial, Refusal> {
+        let (place, most) = (self.wait_with(bytes)?, self.0.all.buffers().partial());
+        let (calls, of_requester) =
+            (self.0.own.waiting.load(Ordering::Relaxed), self.1.partial.load(Ordering::Relaxed));
+        let fits_requester = calls == 1 || of_requester <= most.of_requester;
+        let fits_node = of_requester <= limits::PARTIAL_BYTES_MODEST || self.0.all.partial_bytes() <= most.of_all;
+        (fits_requester && fits_node).then_some(place).ok_or_else(Refusal::too_many_requests)
     }
 }
 
@@ -121,7 +194,8 @@ mod tests {
 
     /// A request whose call takes so many KiB.
     fn request(kib: usize) -> RequestSize {
-        RequestSize { sent: 100, decompressed: (kib << 10) - limits::REQUEST_BYTES - 3_000, fields: 1_000 }
+        let decompressed = (kib << 10) - limits::REQUEST_BYTES - 3_000;
+        RequestSize { sent: 100, decompressed, fields: 1_000, class: Class::Entering }
     }
 
     /// The calls that begin at once on so many new connections.
@@ -141,6 +215,50 @@ mod tests {
         assert_eq!(fill(&memory, 1, 1_000, 16).len(), 2_048, "all of them add half");
         drop(calls);
         assert_eq!(fill(&memory, 1, 1, 16).len(), 16 + 2_048, "small calls count too");
+    }
+
+    #[tokio::test]
+    async fn a_settlement_passes_the_new_messages_that_wait() {
+        let memory = node();
+        let (share, _other) = (connect(&memory, 1), connect(&memory, 2));
+        let _running = [1, 2].map(|host| fill(&memory, host, 100, 1_024));
+        let mut waiting = [(); 3].map(|()| Box::pin(share.permit_to_work(request(1_024))));
+        for call in &mut waiting {
+            assert!(futures::poll!(call).is_pending());
+        }
+        let begin = |share: &Share, class| share.permit_to_work(RequestSize { class, ..request(1_024) }).now_or_never();
+        let commits: Vec<_> = (0..100).map_while(|_| begin(&connect(&memory, 1), Class::Mixed)).collect();
+        assert_eq!(commits.len(), 16);
+        assert!(matches!(begin(&share, Class::Serving), Some(Ok(_))));
+    }
+
+    #[tokio::test]
+    async fn a_call_waits_for_one_call_of_each_other_connection() {
+        let memory = node();
+        let (heavy, light) = (connect(&memory, 1), connect(&memory, 1));
+        let mut running = fill(&memory, 1, 100, 1_024);
+        let mut many: Vec<_> = (0..100).map(|_| Box::pin(heavy.permit_to_work(request(64)))).collect();
+        for call in &mut many {
+            running.extend(call.now_or_never().and_then(Result::ok));
+        }
+        assert_eq!(running.len(), 32 + 4, "the first ones pass");
+        let mut one = Box::pin(light.permit_to_work(request(512)));
+        assert!(futures::poll!(&mut one).is_pending());
+        running.remove(0);
+        assert!(matches!(one.now_or_never(), Some(Ok(_))));
+    }
+
+    #[test]
+    fn calls_that_wait_on_light_connections_leave_the_margin_to_others() {
+        let (memory, mib) = (node(), 1 << 20);
+        let places = |host| {
+            let shares: Vec<_> = (0..20).map(|_| connect(&memory, host)).collect();
+            shares.iter().flat_map(|share| [(); 2].map(|()| share.place_to_wait(mib))).flatten().collect::<Vec<_>>()
+        };
+        let waiting = [1, 2, 3].map(places);
+        assert_eq!(waiting.each_ref().map(Vec::len), [32 + 4, 28, 2]);
+        assert!(connect(&memory, 1).partial(mib).is_ok(), "a request of the first client can arrive");
+        assert!(connect(&memory, 4).place_to_wait(mib).is_ok(), "a light client can wait");
     }
 
     #[tokio::test]
