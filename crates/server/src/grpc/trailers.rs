@@ -26,7 +26,7 @@ const RST_STREAM: u8 = 3;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 /// `UNAVAILABLE` without a reason, so the outcome is unknown. Literal fields leave the table alone (RFC 7541, section 6.2.2).
-const STATUS: &[u8] = b"\0\x0bgrpc-status\x0214\0\x0cgrpc-message\x16the server has stopped";
+const STATUS: &[u8] = b"\0\x0bgrpc-status\x0214\0\x0cgrpc-message\x1fthe server has ended the stream";
 /// A stream stays in the set if its reset crosses its headers, so the set needs a limit.
 const STREAMS: usize = 2 * CONNECTION_CALLS as usize;
 
@@ -172,7 +172,12 @@ impl AsyncWrite for OpenResponses {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.connection).poll_shutdown(context)
+        // HTTP/2 drops its streams if a ping times out. Their trailers are still to be written.
+        if self.streams.is_empty() {
+            Pin::new(&mut self.connection).poll_shutdown(context)
+        } else {
+            self.poll_flush(context)
+        }
     }
 }
 

@@ -74,13 +74,28 @@ async fn a_disconnect_releases_exactly_the_events_that_were_not_written_whole() 
     server.stop().await;
 }
 
+/// Forty of its fifty events are written. The last 128 KiB reach into 15 of them, and 17 more may be buffered.
+async fn stalled_grpc_js(server: &Server) -> Streaming<EventReceive> {
+    let endpoint = narrow(server).initial_stream_window_size(368_000).user_agent("grpc-node-js/1.14.0");
+    stalled_on(endpoint.expect("an agent"), server, "", 50, 8).await
+}
+
 #[tokio::test]
-async fn grpc_js_gets_again_what_its_buffer_may_have_held() {
+async fn after_a_stop_grpc_js_gets_again_what_its_buffer_may_have_held() {
     let server = Server::start().await;
-    // Forty events are written. The last 128 KiB reach into 15 of them, and 17 more may be buffered.
-    let endpoint = narrow(&server).initial_stream_window_size(368_000).user_agent("grpc-node-js/1.14.0");
-    drop(stalled_on(endpoint.expect("an agent"), &server, "", 50, 8).await);
+    let _stream = stalled_grpc_js(&server).await;
+    let dir = server.stop().await;
+    let config = config(dir.path());
+    let server = Server::start_in(dir, config).await;
     assert_eq!(rest(&server, SUBSCRIBER).await, Vec::from_iter(8..50));
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn after_a_disconnect_grpc_js_goes_on_where_its_stream_ended() {
+    let server = Server::start().await;
+    drop(stalled_grpc_js(&server).await);
+    assert_eq!(rest(&server, SUBSCRIBER).await, Vec::from_iter(40..50));
     server.stop().await;
 }
 
@@ -144,7 +159,7 @@ async fn a_stop_settles_the_batch_and_ends_the_blocked_stream_with_a_status() {
         assert_eq!(stream.message().await.expect("no error").expect("an event").body[0], number);
     }
     let status = stream.message().await.expect_err("the end");
-    assert_eq!((status.code(), status.message()), (Code::Unavailable, "the server has stopped"));
+    assert_eq!((status.code(), status.message()), (Code::Unavailable, "the server has ended the stream"));
     let config = config(dir.path());
     let server = Server::start_in(dir, config).await;
     assert_eq!(rest(&server, SUBSCRIBER).await, Vec::from_iter(7..20));

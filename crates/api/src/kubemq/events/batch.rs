@@ -104,9 +104,9 @@ struct Batch {
 }
 
 impl Batch {
-    async fn settle(mut self, mut stopping: Closing) {
+    async fn settle(mut self, stopping: Closing) {
         let mut stopped = pin!(async {
-            stopping.closed().await;
+            stopping.clone().closed().await;
             sleep(LAST_EVENTS).await;
         });
         let (end, mut seen, mut idle_renewals) = (self.position + self.leases.len(), self.position, 0);
@@ -119,14 +119,21 @@ impl Batch {
             }
             let before = std::mem::replace(&mut seen, *self.written.borrow());
             idle_renewals = if seen > before { 0 } else { idle_renewals + 1 };
-            self.ack_written(&How::Extend(0)).await;
+            self.ack(self.safe_from_stop(), &How::Extend(0)).await;
         }
-        self.ack_written(&How::Release).await;
+        // If every end of a stream repeated events, a subscriber with short streams would never get past them.
+        let count = if *stopping.0.borrow() { self.safe_from_stop() } else { self.written() };
+        self.ack(count, &How::Release).await;
     }
 
-    /// How many of the unsettled events count as received. Until all are written, the subscriber's buffer is taken to be full.
-    fn received(&self) -> usize {
-        let written = self.written.borrow().saturating_sub(self.position).min(self.leases.len());
+    /// How many of the unsettled events are written.
+    fn written(&self) -> usize {
+        self.written.borrow().saturating_sub(self.position).min(self.leases.len())
+    }
+
+    /// Those among them that the status of a stop cannot discard. Until all are written, the subscriber's buffer is taken to be full.
+    fn safe_from_stop(&self) -> usize {
+        let written = self.written();
         if written == self.leases.len() || !self.subscriber.discards_buffer {
             return written;
         }
@@ -138,8 +145,8 @@ impl Batch {
         before_bytes.unwrap_or(0).saturating_sub(BUFFERED_EVENTS)
     }
 
-    async fn ack_written(&mut self, rest: &How) {
-        let count = self.received();
+    /// Acks the first `count` events.
+    async fn ack(&mut self, count: usize, rest: &How) {
         self.sizes.drain(..count);
         let written: Vec<_> = self.leases.drain(..count).collect();
         self.position += count;
