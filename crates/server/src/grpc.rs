@@ -62,6 +62,7 @@ const WINDOWS: Windows = Windows { stream: 1 << 20, connection: 4 << 20 };
 pub(crate) const HEAD_BYTES: u32 = 128 << 10;
 /// How many calls beyond [`CONNECTION_CALLS`] are refused on a connection before it is closed. Without this limit, refusing
 /// calls can keep the server busy, and fill its memory. Clients know how many calls they may have, so they need few refusals.
+/// Before 0.4.21, h2 also counts the data that is still on its way to a refused call.
 const REFUSED_CALLS: usize = 1_024;
 /// The largest request of KEDA's, in bytes. It is read before the caller is known.
 const TRIGGER_BYTES: usize = 64 << 10;
@@ -273,4 +274,58 @@ pub(crate) async fn services(
     let counted = CountCalls(calls).layer(NamesCluster::new(transport.layer(routes.routes().prepare()), &handle));
     let for_json = counted.clone().map_response(|answer: http::Response<_>| answer.map(Body::new)).boxed_clone();
     Ok((Services { routes: counted, kubemq, phase: watch::Sender::default() }, health, for_json))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+
+    use super::*;
+
+    // RFC 9113, section 6.
+    const DATA: u8 = 0;
+    const HEADERS: u8 = 1;
+    const RST_STREAM: u8 = 3;
+    const PING: u8 = 6;
+    const GOAWAY: u8 = 7;
+    const END_HEADERS: u8 = 4;
+
+    fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+        let [.., high, middle, low] = payload.len().to_be_bytes();
+        [&[high, middle, low, kind, flags][..], &stream.to_be_bytes(), payload].concat()
+    }
+
+    /// Reads up to the next frame of this `kind`.
+    async fn read_until(client: &mut DuplexStream, kind: u8) -> io::Result<()> {
+        loop {
+            let mut header = [0; 9];
+            client.read_exact(&mut header).await?;
+            let mut payload = vec![0; usize::from_be_bytes([0, 0, 0, 0, 0, header[0], header[1], header[2]])];
+            client.read_exact(&mut payload).await?;
+            assert_ne!(header[3], GOAWAY, "{}", String::from_utf8_lossy(&payload));
+            if header[3] == kind {
+                return Ok(());
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn a_connection_survives_the_rest_of_many_refused_requests() -> io::Result<()> {
+        let (mut client, server) = tokio::io::duplex(1 << 20);
+        tokio::spawn(refuse(server, Box::pin(std::future::pending())));
+        client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await?;
+        let streams = || (1..400).step_by(2);
+        for stream in streams() {
+            // `POST /`.
+            client.write_all(&frame(HEADERS, END_HEADERS, stream, b"\x83\x86\x84")).await?;
+            read_until(&mut client, RST_STREAM).await?;
+        }
+        for stream in streams() {
+            client.write_all(&frame(DATA, 0, stream, &[0; 300]).repeat(10)).await?;
+        }
+        client.write_all(&frame(PING, 0, 0, &[0; 8])).await?;
+        read_until(&mut client, PING).await
+    }
 }
