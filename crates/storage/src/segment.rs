@@ -90,7 +90,7 @@ impl SegmentLog {
         let mut state = self.core.state.lock();
         self.core.wait_for_room(&mut state, cost);
         if let Some(op) = change(&mut state)? {
-            self.core.enqueue(&mut state, op);
+            self.core.enqueue(state, op);
         }
         Ok(())
     }
@@ -207,13 +207,13 @@ impl RaftLog for SegmentLog {
                 records
             }
         };
-        self.core.enqueue(&mut state, Op::Append { group, records, done });
+        self.core.enqueue(state, Op::Append { group, records, done });
     }
 
     fn save_vote(&self, group: GroupId, vote: Vote, done: Done) {
         let mut state = self.core.state.lock();
         state.groups.entry(group).or_default().set_vote(vote);
-        self.core.enqueue(&mut state, Op::Vote { group, vote, done });
+        self.core.enqueue(state, Op::Vote { group, vote, done });
     }
 
     fn save_committed(&self, group: GroupId, committed: Option<LogId>) {
@@ -274,7 +274,7 @@ impl RaftLog for SegmentLog {
         let Some(held) = state.groups.get_mut(&group) else { return Ok(()) };
         let (removed, freed) = held.cut(cut);
         state.tail_bytes -= freed;
-        self.core.enqueue(&mut state, Op::Truncate { group, cut: cut.id, removed });
+        self.core.enqueue(state, Op::Truncate { group, cut: cut.id, removed });
         Ok(())
     }
 

@@ -150,10 +150,13 @@ impl Core {
         }
     }
 
-    pub(super) fn enqueue(&self, state: &mut MutexGuard<'_, State>, op: Op) {
+    /// Wakes the committer only after the unlock. Otherwise parking_lot hands it the lock while it still sleeps, and Raft's next look at
+    /// the log waits for two wake-ups.
+    pub(super) fn enqueue(&self, mut state: MutexGuard<'_, State>, op: Op) {
         let can_wait = state.lingers && op.can_wait();
         state.queued_bytes += op.cost();
         state.queue.push_back(op);
+        drop(state);
         if !can_wait {
             self.queued.notify_one();
         }
