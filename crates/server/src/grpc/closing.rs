@@ -64,18 +64,20 @@ pub(super) async fn serve(
         () = answer_boxed(WINDOWS, &mut connection, Box::pin(async { _ = shutting_down.await }), answer) => false,
         () = cut => true,
     };
+    if !is_cut && !is_subscriber() {
+        return;
+    }
     let linger = async {
         if is_subscriber() {
             _ = timeout(CATCH_UP, phase.wait_for(|phase| *phase != Phase::Serving)).await;
             sleep(SUBSCRIBER_LINGER).await;
-        } else if is_cut {
+        } else {
             sleep(LINGER).await;
         }
     };
     tokio::select! {
-        biased;
         () = linger => {}
-        ended = connection.end() => {
+        ended = connection.end(is_cut) => {
             if let Err(error) = ended {
                 tracing::debug!(%error, "a connection has failed");
             }
@@ -111,7 +113,9 @@ mod tests {
         client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await?;
         client.write_all(b"\0\0\x03\x01\x05\0\0\0\x01\x83\x86\x84").await?;
         let mut received = Vec::new();
-        client.read_to_end(&mut received).await?;
+        let end = timeout(CATCH_UP / 4, client.read_to_end(&mut received)).await;
+        assert!(end.is_err(), "the server has shut down its side");
+        assert!(received.windows(6).any(|header| header == [7, 0, 0, 0, 0, 0]), "no GOAWAY in {received:?}");
         assert!(received.ends_with(b"the server has ended the stream"), "{received:?}");
         assert!(timeout(CATCH_UP / 2, &mut serving).await.is_err());
         phase.send_replace(Phase::Stopped);

@@ -90,8 +90,10 @@ impl OpenResponses {
         self.progress.clone()
     }
 
-    /// Ends them all, and waits until the client has closed the connection.
-    pub(super) async fn end(mut self) -> io::Result<()> {
+    /// Ends them all, and waits until the client has closed the connection. A client that has had a `GOAWAY` does that by itself, so
+    /// the server shuts down its side only if the connection `is_cut`: nginx drops what it has buffered if it reads the end of the
+    /// connection while it still owes the answer to a ping.
+    pub(super) async fn end(mut self, is_cut: bool) -> io::Result<()> {
         if self.outgoing.is_between_records() {
             let [.., high, middle, low] = STATUS.len().to_be_bytes();
             let header = [high, middle, low, HEADERS, END_STREAM | END_HEADERS];
@@ -99,7 +101,11 @@ impl OpenResponses {
                 self.connection.write_all(&[&header[..], stream, STATUS].concat()).await?;
             }
         }
-        self.connection.shutdown().await?;
+        if is_cut {
+            self.connection.shutdown().await?
+        } else {
+            self.connection.flush().await?
+        }
         // A socket that is closed with unread input discards its unsent output.
         tokio::io::copy(&mut self.connection, &mut tokio::io::sink()).await.map(drop)
     }
@@ -204,7 +210,7 @@ mod tests {
             .await?;
         client.shutdown().await?;
         server.read_to_end(&mut Vec::new()).await?;
-        server.end().await?;
+        server.end(true).await?;
         let mut received = Vec::new();
         client.read_to_end(&mut received).await?;
         Ok(received.split_off(sent))
