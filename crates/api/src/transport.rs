@@ -192,6 +192,9 @@ where
         let size = || requests.get(path).map(|number| DecodedSize::new(types.clone(), *number));
         let is_compressed = request.headers().get("grpc-encoding").is_some_and(|encoding| encoding == "gzip");
         let (size, inflated) = (size(), is_compressed.then(|| (size(), self.layer.inflater.clone())));
+        if streams && let Some(size) = &size {
+            request.extensions_mut().insert(size.expected_class());
+        }
         // `self.inner` was polled until it was ready, so this call uses it, and the next call gets the clone.
         let next = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, next);

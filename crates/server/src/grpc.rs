@@ -34,7 +34,6 @@ use tonic::body::Body;
 use tonic::codec::CompressionEncoding;
 use tonic::codegen::http;
 use tonic::service::Routes;
-use tonic::transport::server::Connected;
 use tower::{Layer as _, ServiceExt as _};
 
 pub(crate) use self::closing::{Phase, SUBSCRIBER_LINGER};
@@ -89,23 +88,23 @@ pub(crate) struct Services {
 }
 
 impl Services {
-    /// Serves one connection until it closes. After `ending`, it finishes the calls in progress and then closes.
-    pub(crate) async fn serve<C>(self, connection: C, ending: Ending)
-    where
-        C: Io + Connected<ConnectInfo: Clone + Send + Sync>,
-    {
-        let (whence, needs_trailers) = (connection.connect_info(), NeedsTrailers::default());
+    /// Serves one connection until it closes. After `ending`, it finishes the calls in progress and then closes. A connection
+    /// within the process has no `whence`.
+    pub(crate) async fn serve(self, whence: Option<Whence>, connection: impl Io, ending: Ending) {
+        let needs_trailers = NeedsTrailers::default();
         let has_subscribed = Arc::new(AtomicBool::new(false));
         let subscribes = has_subscribed.clone();
-        let connection = OpenResponses::new(Box::new(connection), needs_trailers.clone());
+        let resets = whence.clone();
+        let connection = OpenResponses::new(Box::new(connection), needs_trailers.clone())
+            .on_reset(move || resets.iter().for_each(Whence::note_reset));
         let answer: Answer = Box::new(move |mut request| {
             needs_trailers.learn_from(request.headers());
-            request.extensions_mut().insert(whence.clone());
-            if request.uri().path() == SUBSCRIBE_TO_EVENTS
-                && let Some(whence) = request.extensions().get::<Whence>()
-            {
-                whence.shorten_buffer();
-                subscribes.store(true, Ordering::Relaxed);
+            if let Some(whence) = &whence {
+                request.extensions_mut().insert(whence.clone());
+                if request.uri().path() == SUBSCRIBE_TO_EVENTS {
+                    whence.shorten_buffer();
+                    subscribes.store(true, Ordering::Relaxed);
+                }
             }
             self.routes.clone().oneshot(request.map(Body::new)).map(|Ok(answer)| answer.map(Body::new)).boxed()
         });

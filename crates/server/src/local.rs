@@ -46,7 +46,7 @@ impl Local {
                         pending::<()>().await;
                     }
                 };
-                tokio::spawn(serving.serve(far, Box::pin(over)));
+                tokio::spawn(serving.serve(None, far, Box::pin(over)));
                 Ok(TokioIo::new(near))
             }
         }))

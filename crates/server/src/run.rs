@@ -19,6 +19,7 @@ use tokio::runtime;
 use tokio::sync::{oneshot, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio::time::timeout;
+use tonic::transport::server::Connected as _;
 
 use crate::access::AccessFile;
 use crate::config::Config;
@@ -321,9 +322,11 @@ async fn serve(
         tokio::spawn(connections::each(incoming, overflow.handle.clone(), hung_up, move |connection, mut ending| {
             let (services, tls) = (served.clone(), tls.clone());
             async move {
-                let Some(tls) = tls else { return services.serve(connection, ending).await };
+                let Some(tls) = tls else {
+                    return services.serve(Some(connection.connect_info()), connection, ending).await;
+                };
                 if let Some(encrypted) = tls.accept(connection, Protocol::Http2, &mut ending).await {
-                    services.serve(encrypted, ending).await;
+                    services.serve(Some(encrypted.connect_info()), encrypted, ending).await;
                 }
             }
         }));

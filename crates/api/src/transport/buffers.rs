@@ -72,12 +72,18 @@ impl Buffers {
         self.share(12, limits::IN_PROGRESS_BYTES_ALL)
     }
 
+    /// For each of the two classes of requests that may settle, once their buffer is full.
+    pub(super) fn reserve(self) -> Buffer {
+        let Buffer { of_requester, of_all } = self.partial();
+        Buffer { of_requester: of_requester / 4, of_all: of_all / 4 }
+    }
+
     /// For answers that were not read.
     pub(super) fn unsent(self) -> Buffer {
         self.share(6, limits::UNSENT_BYTES_ALL)
     }
 
-    /// One of so many `parts` of the spare memory. The five buffers have half of it, and 17/24 with what light connections may add.
+    /// One of so many `parts` of the spare memory. All buffers have 13/24 of it, and 37/48 with what light connections may add.
     fn share(self, parts: usize, most: usize) -> Buffer {
         let of_all = (self.limit.saturating_sub(OWN_BYTES) / parts).clamp(LARGEST / 2 * 3, most);
         let shrinks = if self.pressure() == Pressure::Low { 1 } else { 2 };

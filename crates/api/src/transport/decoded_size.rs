@@ -1,7 +1,7 @@
 //! Estimates how much memory a request takes up once it is decoded. An empty message in a list is sent in two bytes and takes up
 //! hundreds, so a few megabytes could become gigabytes. The format: <https://protobuf.dev/programming-guides/encoding/>.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +32,8 @@ struct MessageType {
     fields: BTreeMap<u64, Field>,
     /// The class that it gives to a request.
     class: Option<Class>,
+    /// The class of a request of this type that has all the messages that it can have.
+    possible_class: Class,
 }
 
 /// What a field holds.
@@ -73,8 +75,28 @@ impl Types {
             memory: FIELD * (1 + message.field.len()),
             fields: fields(message),
             class: Class::of_type(name),
+            possible_class: Class::default(),
         });
-        (Self { types: types.collect() }, numbers)
+        let mut types = Self { types: types.collect() };
+        for root in 0..found.len() {
+            types.types[root].possible_class = types.find_class(root);
+        }
+        (types, numbers)
+    }
+
+    /// Combines the classes of all types that can be in a message of the type `root`.
+    fn find_class(&self, root: usize) -> Class {
+        let (mut seen, mut next) = (BTreeSet::from([root]), vec![root]);
+        while let Some(of) = next.pop() {
+            for field in self.types[of].fields.values() {
+                if let Field::Message(inner) = *field
+                    && seen.insert(inner)
+                {
+                    next.push(inner);
+                }
+            }
+        }
+        seen.into_iter().filter_map(|of| self.types[of].class).reduce(Class::and).unwrap_or_default()
     }
 }
 
@@ -142,7 +164,12 @@ impl DecodedSize {
         self.size
     }
 
-    /// The class of the request so far.
+    /// The class of a request that has not been read to its end. Until a message in it has a class, its type decides.
+    pub(super) fn expected_class(&self) -> Class {
+        self.class.or(self.types.types.get(self.root).map(|root| root.possible_class)).unwrap_or_default()
+    }
+
+    /// The class of a request that has been read.
     pub(super) fn class(&self) -> Class {
         self.class.or(self.types.types.get(self.root).and_then(|root| root.class)).unwrap_or_default()
     }
@@ -276,6 +303,15 @@ mod tests {
                 .add(&bytes)
                 .is_err_and(|refusal| refusal.message.contains("48 MiB"))
         );
+    }
+
+    #[test]
+    fn the_type_decides_the_class_of_an_unread_request() {
+        let class = |name: &str| size_of(&format!(".ticketrail.v1.{name}Request")).expected_class();
+        assert_eq!(["Enqueue", "Produce", "Publish", "StartSaga"].map(class), [Class::Entering; 4]);
+        assert_eq!(["Settle", "Consume", "Receive"].map(class), [Class::Serving; 3]);
+        assert_eq!(class("Commit"), Class::Mixed);
+        assert_eq!(size_of(".kubemq.QueuesDownstreamRequest").expected_class(), Class::Serving);
     }
 
     #[test]

@@ -18,7 +18,7 @@ use tonic::Status;
 use tonic::body::Body;
 
 use super::decoded_size::DecodedSize;
-use super::memory::{Partial, RequestSize, Share, WorkPermit};
+use super::memory::{Class, Partial, RequestSize, Share, WorkPermit};
 use crate::MESSAGE_BYTES;
 use crate::status::Refusal;
 
@@ -95,7 +95,9 @@ impl WholeMessages {
     pub(super) async fn begun(&mut self) -> Option<WorkPermit> {
         self.read = poll_fn(|context| Pin::new(&mut *self).poll_frame(context)).await;
         let decoded = self.size.as_ref().filter(|_| matches!(self.read, Some(Ok(_))))?;
-        let (fields, class) = (decoded.estimate(), decoded.class());
+        let is_compressed = self.head[0] != 0;
+        let (fields, class) =
+            (decoded.estimate(), if is_compressed { decoded.expected_class() } else { decoded.class() });
         let size = RequestSize { sent: self.whole_bytes, decompressed: self.whole_bytes, fields, class };
         let permit = match self.ended().await {
             Ok(()) => self.share.permit_to_work(size).await.map_err(Status::from),
@@ -114,7 +116,7 @@ impl WholeMessages {
         if let Poll::Ready(ended) = futures::poll!(&mut end) {
             return ended;
         }
-        let _waiting = self.share.wait_with(self.whole_bytes)?;
+        let _waiting = self.share.wait_with(self.whole_bytes, self.expected_class())?;
         tokio::time::timeout(TIMEOUT, end).await.map_err(|_| Refusal::request_timeout(TIMEOUT))?
     }
 
@@ -136,16 +138,21 @@ impl WholeMessages {
             self.turn = Some((self.share.turn_to_decode(TURN_TO_COUNT), None));
         }
         if !bytes.is_empty() {
+            let class = self.expected_class();
             let partial = match &mut self.partial {
                 Some(partial) => partial,
-                None => self.partial.insert(self.share.wait().ok_or_else(Refusal::too_many_requests)?),
+                None => self.partial.insert(self.share.wait(class).ok_or_else(Refusal::too_many_requests)?),
             };
-            if !partial.grow(bytes.len()) {
+            if !partial.grow(bytes.len(), class) {
                 return Err(Refusal::too_many_requests());
             }
             self.held.push_back(if bytes.len() <= SMALL { Bytes::copy_from_slice(&bytes) } else { bytes });
         }
         Ok(())
+    }
+
+    fn expected_class(&self) -> Class {
+        self.size.as_ref().map_or(Class::Entering, DecodedSize::expected_class)
     }
 
     /// Where in `bytes` the last complete message ends; 0 if none does.
@@ -193,7 +200,7 @@ impl WholeMessages {
             return Poll::Pending;
         }
         if self.partial.is_none() {
-            match self.share.wait() {
+            match self.share.wait(self.expected_class()) {
                 Some(partial) => self.partial = Some(partial),
                 None => return Poll::Ready(Refusal::too_many_requests()),
             }
@@ -364,6 +371,22 @@ pub(super) mod tests {
         assert!(request(1 << 10).begun().now_or_never().is_some());
         drop(first);
         assert_eq!((second.await.is_some(), memory.partial_bytes()), (true, 0));
+    }
+
+    #[tokio::test]
+    async fn a_compressed_enqueue_waits_with_new_messages() {
+        let share = Share::default();
+        let request = |compressed: u8| {
+            let mut message = framed(&[&"\0".repeat(limits::CONNECTION_LARGE_BYTES)]);
+            message[0] = compressed;
+            // An empty new message.
+            message[HEAD] = 0x22;
+            WholeMessages::new(Body::new(Pieces([message.into()].into(), true)), share.clone(), Some(size_of_enqueue()))
+        };
+        let plain = request(0).begun().await;
+        assert!(request(1).begun().now_or_never().is_none());
+        drop(plain);
+        assert!(matches!(request(1).begun().now_or_never(), Some(Some(_))));
     }
 
     #[tokio::test(start_paused = true)]

@@ -160,7 +160,7 @@ impl Inflated {
                         request.fields = size.add(&whole[HEAD..])?;
                         request.class = size.class();
                         if let Some(length) = size.turn() {
-                            let _waiting = share.wait_with(whole.len())?;
+                            let _waiting = share.wait_with(whole.len(), request.class)?;
                             share.turn_to_decode(length).await;
                         }
                     }

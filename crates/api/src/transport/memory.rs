@@ -2,6 +2,8 @@
 //! connection or each [`Requester`], so that no client can use up what the other clients need.
 
 mod held;
+mod partial;
+mod reserve;
 mod results;
 mod working;
 
@@ -18,11 +20,13 @@ use ticketrail_node::call::{ROOM_GRACE, Requester};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response};
 
 pub(crate) use self::held::{Held, Outbox};
+pub use self::partial::Partial;
+use self::reserve::{Reserved, Reserves};
 pub(super) use self::working::{Class, RequestSize, WorkPermit};
-use self::working::{PerClass, WorkBuffer};
+use self::working::{PerClass, PerSize, WorkBuffer};
 use super::ReadTurn;
 use super::buffers::{Buffers, Pressure};
 use crate::call;
@@ -53,6 +57,7 @@ struct ServerCounters {
     waiting: AtomicUsize,
     /// Bytes of the requests of streams that are in progress.
     in_progress: AtomicUsize,
+    reserves: Reserves,
     /// The most receives of one requester at one time.
     receives: usize,
     /// Open streams of requests, and their limit.
@@ -95,6 +100,7 @@ struct RequesterCounters {
     waiting: AtomicUsize,
     /// Bytes of the requests of streams that are in progress.
     in_progress: AtomicUsize,
+    reserves: Reserves,
     /// Bytes of unsent results of large changes.
     results: AtomicUsize,
     /// Receives.
@@ -105,6 +111,8 @@ struct RequesterCounters {
     inflating: tokio::sync::Mutex<()>,
     /// Held by the request with many fields that is decoded next.
     decoding: tokio::sync::Mutex<()>,
+    /// Held by its one call of each size that may wait for the shared buffers. So small calls overtake large ones, and none starves.
+    turn: PerSize,
     working: PerClass,
 }
 
@@ -127,6 +135,7 @@ impl Memory {
             partial: AtomicUsize::new(0),
             waiting: AtomicUsize::new(0),
             in_progress: AtomicUsize::new(0),
+            reserves: Reserves::default(),
             receives: waiting_receives.div_ceil(2),
             streams: AtomicUsize::new(0),
             max_streams: waiting_receives.max(limits::STREAMS),
@@ -220,6 +229,7 @@ struct ConnectionCounters {
     partial: AtomicUsize,
     waiting: AtomicUsize,
     in_progress: AtomicUsize,
+    reserved: AtomicUsize,
     results: AtomicUsize,
     receives: AtomicUsize,
     streams: AtomicUsize,
@@ -268,7 +278,7 @@ impl Share {
     /// The bytes of this connection in all buffers.
     pub fn bytes(&self) -> usize {
         let own = &self.0.own;
-        [&own.unsent, &own.partial, &own.in_progress, &own.results]
+        [&own.unsent, &own.partial, &own.in_progress, &own.reserved, &own.results]
             .iter()
             .map(|bytes| bytes.load(Ordering::Relaxed))
             .sum()
@@ -285,20 +295,6 @@ impl Share {
 
     pub(super) fn pressure(&self) -> Pressure {
         self.0.all.pressure()
-    }
-
-    /// Counts a request of which so many `bytes` have come, for a protocol other than gRPC.
-    ///
-    /// # Errors
-    /// `RESOURCE_EXHAUSTED`: there is no room for it.
-    pub fn partial(&self, bytes: usize) -> Result<Partial, Status> {
-        Ok(self.wait_with(bytes)?)
-    }
-
-    /// Counts an unfinished request of so many `bytes`.
-    pub(super) fn wait_with(&self, bytes: usize) -> Result<Partial, Refusal> {
-        let mut partial = self.wait().ok_or_else(Refusal::too_many_requests)?;
-        partial.grow(bytes).then_some(partial).ok_or_else(Refusal::too_many_requests)
     }
 
     /// Waits until no other message of this requester is decompressed. So requesters take turns.
@@ -395,17 +391,6 @@ impl Share {
         }
     }
 
-    /// Counts an unfinished request. `None`: there are too many.
-    pub(super) fn wait(&self) -> Option<Partial> {
-        let (Connection { all, own, .. }, requester) = (&*self.0, &*self.1);
-        let counters = [
-            (&own.waiting, limits::PARTIAL_CALLS_OF_ADDRESS),
-            (&requester.waiting, limits::PARTIAL_CALLS_OF_ADDRESS),
-            (&all.0.waiting, limits::PARTIAL_CALLS),
-        ];
-        self.add_call(counters, limits::PARTIAL_CALLS_MODEST).then(|| Partial { share: self.clone(), bytes: 0 })
-    }
-
     /// As [`add_to_all`], for one more call that waits. It also needs memory that no buffer counts.
     fn add_call<const N: usize>(&self, counters: [(&AtomicUsize, usize); N], modest: usize) -> bool {
         let [own, requester] = [0, 1].map(|at| counters[at].0.load(Ordering::Relaxed));
@@ -459,9 +444,12 @@ impl Share {
     }
 
     /// Counts the memory of a request of a stream. `None`: there is no room for it.
-    pub(super) fn charge(&self, bytes: usize) -> Option<Charge> {
-        let has_room = add_to_all(self.in_progress(), bytes, limits::IN_PROGRESS_BYTES_MODEST);
-        has_room.then(|| Charge { share: self.clone(), bytes })
+    pub(super) fn charge(&self, bytes: usize, class: Class) -> Option<Charge> {
+        Some(if add_to_all(self.in_progress(), bytes, limits::IN_PROGRESS_BYTES_MODEST) {
+            Charge { share: self.clone(), bytes, _reserved: None }
+        } else {
+            Charge { share: self.clone(), bytes: 0, _reserved: Some(self.reserve(bytes, class)?) }
+        })
     }
 }
 
@@ -470,6 +458,7 @@ impl Share {
 pub(super) struct Charge {
     share: Share,
     bytes: usize,
+    _reserved: Option<Reserved>,
 }
 
 impl Drop for Charge {
@@ -528,49 +517,6 @@ impl PollPlace {
 
 /// How often a connection checks whether other connections have made room.
 const AGAIN: Duration = Duration::from_millis(100);
-
-/// An unfinished request.
-#[derive(Debug)]
-pub struct Partial {
-    share: Share,
-    bytes: usize,
-}
-
-impl Partial {
-    /// Counts more bytes of the request.
-    ///
-    /// # Errors
-    /// `RESOURCE_EXHAUSTED`: there is no room for them.
-    pub fn add(&mut self, bytes: usize) -> Result<(), Status> {
-        if self.grow(bytes) { Ok(()) } else { Err(Refusal::too_many_requests().into()) }
-    }
-
-    /// Counts more bytes of the request. Returns false if there is no room for them.
-    pub(super) fn grow(&mut self, bytes: usize) -> bool {
-        let (Connection { all, own, .. }, requester) = (&*self.share.0, &*self.share.1);
-        let most = all.buffers().partial();
-        let counters = [
-            (&own.partial, limits::PARTIAL_BYTES),
-            (&requester.partial, most.of_requester),
-            (&all.0.partial, most.of_all),
-        ];
-        let has_room = add_to_all(counters, bytes, limits::PARTIAL_BYTES_MODEST);
-        self.bytes += if has_room { bytes } else { 0 };
-        has_room
-    }
-}
-
-impl Drop for Partial {
-    fn drop(&mut self) {
-        let (Connection { all, own, .. }, requester) = (&*self.share.0, &*self.share.1);
-        for partial in [&own.partial, &requester.partial, &all.0.partial] {
-            partial.fetch_sub(self.bytes, Ordering::Relaxed);
-        }
-        for waiting in [&own.waiting, &requester.waiting, &all.0.waiting] {
-            waiting.fetch_sub(1, Ordering::Relaxed);
-        }
-    }
-}
 
 #[cfg(test)]
 mod tests;

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use ticketrail_core::limits;
 use tonic::{Request, Status, Streaming};
 
-use super::memory::{Charge, OpenStream, Share};
+use super::memory::{Charge, Class, OpenStream, Share};
 use crate::status::Refusal;
 
 /// The requests of one stream. Each counts for its connection until it is answered.
 pub(crate) struct Requests<T> {
     incoming: Streaming<T>,
     share: Share,
+    class: Class,
     /// The memory of a request in progress, beside its encoded bytes.
     memory: fn(&T) -> usize,
     /// Each request in progress has a clone.
@@ -41,7 +42,8 @@ pub(crate) fn memory_with(parts: usize) -> usize {
 impl<T: prost::Message> Requests<T> {
     pub(crate) fn new(request: Request<Streaming<T>>, memory: fn(&T) -> usize) -> Self {
         let share = Share::of(&request);
-        Self { open: share.open_stream(), share, incoming: request.into_inner(), memory, stream: Arc::default() }
+        let class = request.extensions().get().copied().unwrap_or(Class::Entering);
+        Self { open: share.open_stream(), share, class, incoming: request.into_inner(), memory, stream: Arc::default() }
     }
 
     /// The next request. `None`: the client has ended the stream. Fails if too much is in progress, or if too many streams are open.
@@ -56,7 +58,7 @@ impl<T: prost::Message> Requests<T> {
             std::future::pending::<()>().await;
         }
         let Some(request) = self.incoming.message().await? else { return Ok(None) };
-        let charge = self.share.charge(request.encoded_len() + (self.memory)(&request));
+        let charge = self.share.charge(request.encoded_len() + (self.memory)(&request), self.class);
         let _charge = charge.ok_or_else(Refusal::too_many_requests)?;
         Ok(Some((request, InProgress { _charge, _stream: self.stream.clone() })))
     }

@@ -196,6 +196,11 @@ impl Whence {
         self.line.unsent_limit.store(SHORT_BUFFER_BYTES, Ordering::Relaxed);
     }
 
+    /// Reports that the server has reset a stream.
+    pub(crate) fn note_reset(&self) {
+        self.line.resets.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Takes a place for a call on the HTTP port. `None`: there is none for the requester of `share`.
     pub(crate) fn place(&self, share: &Share, stay: Stay) -> Option<Place> {
         Place::take(&self.line, share.requester().cloned(), stay)

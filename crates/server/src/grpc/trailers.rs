@@ -71,6 +71,7 @@ pub(super) struct OpenResponses {
     outgoing: Framing<9>,
     progress: Arc<Progress>,
     streams: BTreeSet<[u8; 4]>,
+    on_reset: Box<dyn Fn() + Send>,
 }
 
 impl OpenResponses {
@@ -83,7 +84,13 @@ impl OpenResponses {
             outgoing: Framing::frames(),
             progress: Arc::default(),
             streams: BTreeSet::new(),
+            on_reset: Box::new(|| {}),
         }
+    }
+
+    /// Calls `report` for each stream that the server resets.
+    pub(super) fn on_reset(self, report: impl Fn() + Send + 'static) -> Self {
+        Self { on_reset: Box::new(report), ..self }
     }
 
     pub(super) fn progress(&self) -> Arc<Progress> {
@@ -122,6 +129,9 @@ impl OpenResponses {
 
     fn note_written(&mut self, bytes: &[u8]) {
         self.outgoing.pass(bytes, |[_, _, _, kind, flags, stream @ ..], _| {
+            if kind == RST_STREAM {
+                (self.on_reset)();
+            }
             if kind == RST_STREAM || (matches!(kind, DATA | HEADERS) && flags & END_STREAM != 0) {
                 self.streams.remove(&stream);
             } else if kind == HEADERS && self.needs_trailers.0.load(Ordering::Relaxed) && self.streams.len() < STREAMS {

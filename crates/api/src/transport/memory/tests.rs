@@ -75,13 +75,18 @@ fn one_address_leaves_places_for_others() {
     let memory = Memory::new(4);
     let [greedy, other] = [1, 2].map(|last| Some(IpAddr::from([10, 0, 0, last])));
     let (first, second) = (memory.share(greedy), memory.share(greedy));
-    let waiting: Vec<_> = (0..limits::PARTIAL_CALLS_OF_ADDRESS).map(|_| first.wait().expect("room")).collect();
-    let modest: Vec<_> = (0..limits::PARTIAL_CALLS_MODEST).map(|_| second.wait().expect("room")).collect();
+    let waiting: Vec<_> =
+        (0..limits::PARTIAL_CALLS_OF_ADDRESS).map(|_| first.wait(Class::Entering).expect("room")).collect();
+    let modest: Vec<_> =
+        (0..limits::PARTIAL_CALLS_MODEST).map(|_| second.wait(Class::Entering).expect("room")).collect();
     let receives = [&first, &first, &second].map(|share| share.receive().expect("room"));
-    assert!(second.wait().is_none() && second.receive().is_none(), "it has another connection, but one address");
-    assert!(memory.share(other).wait().is_some() && memory.share(other).receive().is_some());
+    assert!(
+        second.wait(Class::Entering).is_none() && second.receive().is_none(),
+        "it has another connection, but one address"
+    );
+    assert!(memory.share(other).wait(Class::Entering).is_some() && memory.share(other).receive().is_some());
     drop((waiting, modest, receives));
-    assert!(second.wait().is_some() && second.receive().is_some());
+    assert!(second.wait(Class::Entering).is_some() && second.receive().is_some());
     drop((first, second));
     assert!(memory.0.requesters.lock().is_empty(), "no address is kept without a connection");
 }
@@ -103,8 +108,8 @@ fn a_network_of_ipv6_is_one_address_and_an_identity_goes_before_it() {
 fn a_modest_connection_finds_room_that_greedy_ones_have_used_up() {
     let memory = Memory::default();
     let begin = |host: u8, bytes| {
-        let mut partial = memory.share(Some([10, 0, 0, host].into())).wait()?;
-        partial.grow(bytes).then_some(partial)
+        let mut partial = memory.share(Some([10, 0, 0, host].into())).wait(Class::Entering)?;
+        partial.grow(bytes, Class::Entering).then_some(partial)
     };
     let until_refused = |host, bytes| std::iter::from_fn(|| begin(host, bytes)).collect::<Vec<_>>();
     let first = until_refused(1, limits::PARTIAL_BYTES);
@@ -123,14 +128,17 @@ fn a_modest_connection_finds_room_that_greedy_ones_have_used_up() {
 fn requests_in_part_are_bounded_for_each_connection() {
     let memory = Memory::new(2);
     let share = memory.share(None);
-    let mut waiting: Vec<_> = (0..limits::PARTIAL_CALLS_OF_ADDRESS).map(|_| share.wait().expect("room")).collect();
-    assert!(share.wait().is_none());
+    let mut waiting: Vec<_> =
+        (0..limits::PARTIAL_CALLS_OF_ADDRESS).map(|_| share.wait(Class::Entering).expect("room")).collect();
+    assert!(share.wait(Class::Entering).is_none());
     let first = &mut waiting[0];
-    assert!(first.grow(limits::PARTIAL_BYTES) && !first.grow(1));
+    assert!(first.grow(limits::PARTIAL_BYTES, Class::Entering) && !first.grow(1, Class::Entering));
     assert_eq!(memory.partial_bytes(), limits::PARTIAL_BYTES);
     drop(waiting);
     assert_eq!(memory.partial_bytes(), 0);
-    assert!(share.wait().is_some_and(|mut partial| partial.grow(limits::PARTIAL_BYTES)));
+    assert!(
+        share.wait(Class::Entering).is_some_and(|mut partial| partial.grow(limits::PARTIAL_BYTES, Class::Entering))
+    );
 }
 
 #[test]
@@ -140,7 +148,7 @@ fn a_limit_on_the_node_bounds_all_buffers_and_can_change() {
     let all_that_fits = || {
         let hosts = || (1..=20).flat_map(|host| [host; 200]);
         let partial: Vec<_> = hosts().filter_map(|host| share(host).partial(1 << 20).ok()).collect();
-        let charged: Vec<_> = hosts().filter_map(|host| share(host).charge(1 << 20)).collect();
+        let charged: Vec<_> = hosts().filter_map(|host| share(host).charge(1 << 20, Class::Entering)).collect();
         let unsent: Vec<_> = hosts().filter_map(|host| share(host).hold(1 << 20)).collect();
         [partial.len(), charged.len(), unsent.len()]
     };
@@ -158,8 +166,11 @@ fn short_memory_stops_first_the_heavy_connections_and_then_the_heavy_clients() {
     let memory = Memory::default();
     let share = |host: u8| memory.share(Some([10, 0, 0, host].into()));
     let heavy = share(1);
-    let _held: Vec<_> = (0..FEW_CALLS).map(|_| (heavy.receive(), heavy.open_stream(), heavy.wait())).collect();
-    let gets = |share: &Share| [share.receive().is_some(), share.open_stream().is_some(), share.wait().is_some()];
+    let _held: Vec<_> =
+        (0..FEW_CALLS).map(|_| (heavy.receive(), heavy.open_stream(), heavy.wait(Class::Entering))).collect();
+    let gets = |share: &Share| {
+        [share.receive().is_some(), share.open_stream().is_some(), share.wait(Class::Entering).is_some()]
+    };
     for (used, expected) in [(5, [true; 3]), (6, [false, true, true]), (7, [false, false, true]), (5, [true; 3])] {
         memory.observe(8 << 30, used << 30);
         assert_eq!([&heavy, &share(1), &share(2)].map(gets), expected.map(|gets| [gets; 3]), "{used} of 8 GiB");

@@ -1,12 +1,11 @@
 //! Calls whose one request is decoded and not yet answered. Further ones wait undecoded, and count as unfinished.
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 
 use ticketrail_core::limits;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::{Partial, Share};
+use super::Share;
 use crate::status::Refusal;
 
 /// The size of a buffer changes, so a call takes a fraction of it, in so many parts.
@@ -14,7 +13,7 @@ const PARTS: usize = 1 << 20;
 /// A call has the fields of its request up to three times: decoded, as a command, and as results.
 const COPIES: usize = 3;
 
-/// Each class has its own buffers, so that no settlement waits behind new messages. The log gives it the same priority.
+/// Each class has its own buffers, so that no settlement waits behind new messages.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(in crate::transport) enum Class {
     /// New messages, events and sagas, without a settlement.
@@ -72,29 +71,38 @@ impl PerClass {
     }
 }
 
-/// A buffer of a connection, a requester or the node.
-#[derive(Debug)]
-pub(super) struct WorkBuffer(Arc<Semaphore>);
+/// Buffers for calls of up to 128 KiB, of up to twice as much, and so on, and for those of more than 4 MiB.
+#[derive(Debug, Default)]
+pub(super) struct PerSize([PerClass; 7]);
 
-impl Default for WorkBuffer {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(PARTS)))
+impl PerSize {
+    fn of(&self, bytes: usize) -> &PerClass {
+        let doublings = bytes.div_ceil(128 << 10).next_power_of_two().ilog2() as usize;
+        &self.0[doublings.min(self.0.len() - 1)]
     }
 }
 
+/// A buffer of a connection, a requester or the node. Most are never used.
+#[derive(Debug, Default)]
+pub(super) struct WorkBuffer(OnceLock<Arc<Semaphore>>);
+
 impl WorkBuffer {
+    fn semaphore(&self) -> Arc<Semaphore> {
+        self.0.get_or_init(|| Arc::new(Semaphore::new(PARTS))).clone()
+    }
+
     /// A call that is larger than the `capacity` runs alone.
     fn parts(bytes: usize, capacity: usize) -> u32 {
         (bytes.min(capacity) * PARTS).div_ceil(capacity) as u32
     }
 
     fn try_take(&self, bytes: usize, capacity: usize) -> Option<OwnedSemaphorePermit> {
-        self.0.clone().try_acquire_many_owned(Self::parts(bytes, capacity)).ok()
+        self.semaphore().try_acquire_many_owned(Self::parts(bytes, capacity)).ok()
     }
 
     async fn take(&self, bytes: usize, capacity: usize) -> Option<OwnedSemaphorePermit> {
         // The semaphore is never closed.
-        self.0.clone().acquire_many_owned(Self::parts(bytes, capacity)).await.ok()
+        self.semaphore().acquire_many_owned(Self::parts(bytes, capacity)).await.ok()
     }
 }
 
@@ -141,36 +149,32 @@ impl Share {
         {
             return Ok(WorkPermit { large: None, shared: [Some(own), Some(reserve)] });
         }
-        let (mut permit, mut turn, mut waiting) = (WorkPermit::default(), None, None);
-        let [of_requester, of_node] = &mut permit.shared;
-        let buffers = [
+        let (mut permit, mut connection_turn, mut waiting) = (WorkPermit::default(), None, None);
+        let own = [
             (&mut permit.large, &connection.large, decoded, limits::CONNECTION_LARGE_BYTES),
-            (&mut turn, &connection.turn, 1, 1),
-            (of_requester, &requester.working, memory, size.class.part_of(most.of_requester)),
-            (of_node, &node.working, memory, size.class.part_of(most.of_all)),
+            (&mut connection_turn, &connection.turn, 1, 1),
         ];
-        for (taken, buffer, bytes, capacity) in buffers.into_iter().skip(usize::from(!is_large)) {
+        for (taken, buffer, bytes, capacity) in own.into_iter().skip(usize::from(!is_large)) {
             let buffer = buffer.of(size.class);
             *taken = buffer.try_take(bytes, capacity);
             if taken.is_none() {
-                if waiting.is_none() {
-                    waiting = Some(self.place_to_wait(size.sent)?);
-                }
+                waiting = Some(waiting.map_or_else(|| self.place_to_wait(size.sent, size.class), Ok)?);
                 *taken = buffer.take(bytes, capacity).await;
             }
         }
+        let shared = [(&requester.working, most.of_requester), (&node.working, most.of_all)]
+            .map(|(buffer, capacity)| (buffer.of(size.class), size.class.part_of(capacity)));
+        permit.shared = shared.map(|(buffer, capacity)| buffer.try_take(memory, capacity));
+        if permit.shared.iter().any(Option::is_none) {
+            // The call that has the turn may need what this one has got.
+            permit.leave_shared_buffers();
+            let _waiting = waiting.map_or_else(|| self.place_to_wait(size.sent, size.class), Ok)?;
+            let _size_turn = requester.turn.of(memory).of(size.class).take(1, 1).await;
+            for (taken, (buffer, capacity)) in permit.shared.iter_mut().zip(shared) {
+                *taken = buffer.take(memory, capacity).await;
+            }
+        }
         Ok(permit)
-    }
-
-    /// Counts a request that waits for its permit. Such requests stay long, and on many light connections they would fill the margin that
-    /// others need to arrive. So they pass a requester's limit only one to a connection, and the node's only for a light requester.
-    fn place_to_wait(&self, bytes: usize) -> Result<Partial, Refusal> {
-        let (place, most) = (self.wait_with(bytes)?, self.0.all.buffers().partial());
-        let (calls, of_requester) =
-            (self.0.own.waiting.load(Ordering::Relaxed), self.1.partial.load(Ordering::Relaxed));
-        let fits_requester = calls == 1 || of_requester <= most.of_requester;
-        let fits_node = of_requester <= limits::PARTIAL_BYTES_MODEST || self.0.all.partial_bytes() <= most.of_all;
-        (fits_requester && fits_node).then_some(place).ok_or_else(Refusal::too_many_requests)
     }
 }
 
@@ -248,17 +252,35 @@ mod tests {
         assert!(matches!(one.now_or_never(), Some(Ok(_))));
     }
 
+    #[tokio::test]
+    async fn a_call_waits_for_one_call_of_each_other_size() {
+        let memory = node();
+        let shares: Vec<_> = (0..20).map(|_| connect(&memory, 1)).collect();
+        let mut running = fill(&memory, 1, 100, 1_024);
+        let sizes = [1_024; 19].into_iter().chain([300]);
+        let mut calls: Vec<_> =
+            shares.iter().zip(sizes).map(|(share, kib)| Box::pin(share.permit_to_work(request(kib)))).collect();
+        assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));
+        running.truncate(30);
+        let permits: Vec<_> = calls.iter_mut().map(|call| call.now_or_never()).collect();
+        assert_eq!((0..20).filter(|at| permits[*at].is_some()).collect::<Vec<_>>(), [0, 19]);
+    }
+
     #[test]
     fn calls_that_wait_on_light_connections_leave_the_margin_to_others() {
         let (memory, mib) = (node(), 1 << 20);
         let places = |host| {
             let shares: Vec<_> = (0..20).map(|_| connect(&memory, host)).collect();
-            shares.iter().flat_map(|share| [(); 2].map(|()| share.place_to_wait(mib))).flatten().collect::<Vec<_>>()
+            shares
+                .iter()
+                .flat_map(|share| [(); 2].map(|()| share.place_to_wait(mib, Class::Entering)))
+                .flatten()
+                .collect::<Vec<_>>()
         };
         let waiting = [1, 2, 3].map(places);
         assert_eq!(waiting.each_ref().map(Vec::len), [32 + 4, 28, 2]);
         assert!(connect(&memory, 1).partial(mib).is_ok(), "a request of the first client can arrive");
-        assert!(connect(&memory, 4).place_to_wait(mib).is_ok(), "a light client can wait");
+        assert!(connect(&memory, 4).place_to_wait(mib, Class::Entering).is_ok(), "a light client can wait");
     }
 
     #[tokio::test]
