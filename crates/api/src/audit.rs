@@ -12,10 +12,10 @@ use std::time::Duration;
 use ticketrail_core::command::{
     AuditClass, AuditNote, ByHand, CancelRedrive, CancelReplay, CancelSaga, CloseQueue, CompleteStep, CreateQueue,
     CreateTopic, DeadLetterFilter, DeleteDependency, DeleteKeyRule, DeleteNamespace, DeleteQueue, DeleteSaga,
-    DeleteSchedule, DeleteTopic, DependencyRef, NotedChange, OnFull, Pause, PauseQueue, PauseSchedule, PurgeQueue,
-    PutDependency, PutSaga, PutSchedule, QueueRef, QueueSettings, RecordChange, ReleaseSingleton, RetryStep,
-    SagaChange, SagaVerb, ScheduleRef, SetBreaker, SetNamespace, SingletonRef, StartRedrive, StartReplay, StepResult,
-    Subscribe, TopicRef, TriggerSchedule, Unsubscribe, UpdateQueue,
+    DeleteSchedule, DeleteTopic, DependencyRef, MigrateSaga, NotedChange, OnFull, Pause, PauseQueue, PauseSchedule,
+    PurgeQueue, PutDependency, PutSaga, PutSchedule, QueueRef, QueueSettings, RecordChange, ReleaseSingleton,
+    RetryStep, SagaChange, SagaVerb, ScheduleRef, SetBreaker, SetNamespace, SingletonRef, StartRedrive, StartReplay,
+    StepResult, Subscribe, TopicRef, TriggerSchedule, Unsubscribe, UpdateQueue,
 };
 use ticketrail_core::query::DeadReason;
 use ticketrail_core::{Answered, Command, GroupId, limits};
@@ -55,14 +55,18 @@ impl Caller {
         format!("{identity:?} {:?}", self.address.map(|address| address.ip()))
     }
 
+    /// The name of its identity, as it is stored. Empty: the server has no access file.
+    pub(crate) fn identity(&self) -> String {
+        self.identity.as_ref().map(|identity| cut(identity.name.to_string(), limits::NOTE_BYTES)).unwrap_or_default()
+    }
+
     /// What the audit log is to know of a request with these changes. `None`: it has none.
     fn note(&self, changes: Vec<NotedChange>) -> Option<Box<AuditNote>> {
         if changes.is_empty() {
             return None;
         }
-        let identity = self.identity.as_ref().map(|identity| cut(identity.name.to_string(), limits::NOTE_BYTES));
         Some(Box::new(AuditNote {
-            identity: identity.unwrap_or_default(),
+            identity: self.identity(),
             address: self.address.map_or(CONSOLE.to_owned(), |address| address.ip().to_canonical().to_string()),
             reason: self.reason.as_deref().unwrap_or_default().to_owned(),
             changes,
@@ -136,6 +140,7 @@ fn own_reason(command: &mut Command) -> Option<&mut String> {
     | Command::PauseSchedule(PauseSchedule { pause: Some(Pause { reason, .. }), .. })
     | Command::SetBreaker(SetBreaker { by: Some(ByHand { reason, .. }), .. })
     | Command::StartRedrive(StartRedrive { reason, .. })
+    | Command::MigrateSaga(MigrateSaga { reason, .. })
     | Command::ReleaseSingleton(ReleaseSingleton { reason, epoch: 0, .. })) = command
     else {
         return None;
@@ -278,6 +283,13 @@ impl Deed {
             Command::DeleteSaga(DeleteSaga { saga }) => {
                 let saga = saga.clone().unwrap_or_default();
                 Some(Self::new("delete saga definition", saga.namespace, saga.name, String::new()))
+            }
+            // A record for each saga would evict all others. The timelines say which have moved.
+            Command::MigrateSaga(MigrateSaga { saga, version, ids, shadow, reason, identity: _ }) => {
+                let saga = saga.clone().unwrap_or_default();
+                let details = format!("version={version} ids={}{}", ids.len(), if *shadow { " shadow" } else { "" });
+                let saga_id = if let [id] = ids.as_slice() { id.clone() } else { String::new() };
+                Some(Self { saga_id, ..Self::new("migrate sagas", saga.namespace, saga.name, details).because(reason) })
             }
             Command::StartRedrive(StartRedrive {
                 queue, filter, destination, discard, rate, reason, author, ..

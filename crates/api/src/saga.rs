@@ -22,7 +22,7 @@ use tonic::{Request, Response, Status};
 use self::items::Items;
 use crate::audit::{self, Asker, Caller, Deed};
 use crate::call::{self, Changed};
-use crate::convert::saga::{self, definition, info};
+use crate::convert::saga::{self, definition, info, migration};
 use crate::convert::{field, singleton};
 use crate::status::Refusal;
 use crate::transport::Share;
@@ -44,7 +44,7 @@ struct ChangeRequest {
 }
 
 impl ChangeRequest {
-    /// Proposes a change of a definition.
+    /// Proposes a change of a definition, or of the version of its sagas.
     async fn define(self, command: Command) -> Result<Changed, Refusal> {
         let Self { handle, caller, request_id, timeout } = self;
         audit::propose(&handle, command, request_id, Asker { caller, timeout }).await
@@ -310,6 +310,28 @@ impl SagaService for SagaApi {
         let format = self.handle.status().entry_format.unwrap_or_default();
         let steps = self.handle.run_apart(move || saga::preview::steps(wire, now, format)).await?;
         Ok(Response::new(v1::PreviewSagaResponse { steps }))
+    }
+
+    async fn migrate_saga(
+        &self,
+        request: Request<v1::MigrateSagaRequest>,
+    ) -> Result<Response<v1::MigrateSagaResponse>, Status> {
+        let (asked, mut wire) = (self.asked(&request), request.into_inner());
+        let asked = ChangeRequest { request_id: wire.request_id.take(), ..asked };
+        let (dry_run, with_payloads) = (wire.dry_run, wire.with_payloads);
+        let command = migration::command(wire, asked.caller.identity())?;
+        let (ids, mismatch) = (command.ids.clone(), || Refusal::mismatch("the results of a migration"));
+        let (position, migrated) = if dry_run {
+            let query = Query::Migration { command: Box::new(command), with_payloads };
+            let (answer, _) = call::ask(&self.handle, query, Freshness::Linearizable, asked.timeout).await?;
+            let Answer::Migration(migrated) = answer else { return Err(mismatch().into()) };
+            (None, migrated.map_err(|rejection| Refusal::from(&rejection))?)
+        } else {
+            let Changed { position, answered } = asked.define(Command::MigrateSaga(command)).await?;
+            let Answered::SagasMigrated(migrated) = answered else { return Err(mismatch().into()) };
+            (Some(position), migrated)
+        };
+        Ok(Response::new(v1::MigrateSagaResponse { position, results: migration::results(ids, migrated) }))
     }
 
     async fn list_sagas(

@@ -182,6 +182,7 @@ impl Cost {
                 | Command::FireTimers(_)
                 | Command::SkipTime(_)
                 | Command::ReviewSagas(_)
+                | Command::MigrateSaga(_)
                 | Command::TakeEvents(_),
             ) => {
                 let (keys, written) = (limits::ENTRY_KEYS / 2, limits::ENTRY_BYTES / 2);

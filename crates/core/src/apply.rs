@@ -156,6 +156,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Command) -> Result<Answered, Erro
         Command::DeleteSaga(command) => saga::delete::run(txn, command),
         Command::ReviewSagas(command) => saga::review_stalled::run(txn, command),
         Command::TakeEvents(command) => saga::events::take::run(txn, command),
+        Command::MigrateSaga(command) => saga::migrate::run(txn, command),
         Command::PutSchedule(command) => schedule::put::run(txn, command),
         Command::DeleteSchedule(command) => schedule::delete::run(txn, command),
         Command::PauseSchedule(command) => schedule::pause::run(txn, command),

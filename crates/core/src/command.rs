@@ -43,6 +43,7 @@ pub use crate::saga::complete::{CompleteStep, StepResult};
 pub use crate::saga::definition::{SagaAfter, SagaDefinition, SagaEnd, SagaEvents, SagaReview, SagaStep, StepKind};
 pub use crate::saga::delete::DeleteSaga;
 pub use crate::saga::events::take::TakeEvents;
+pub use crate::saga::migrate::MigrateSaga;
 pub use crate::saga::put::PutSaga;
 pub use crate::saga::retry::RetryStep;
 pub use crate::saga::review_stalled::ReviewSagas;
@@ -177,6 +178,9 @@ pub enum Command {
     /// Makes the calls that the messages in queues of events stand for. The leader proposes it.
     #[prost(message, tag = "63")]
     TakeEvents(TakeEvents),
+    /// Moves sagas to another version of their definition.
+    #[prost(message, tag = "64")]
+    MigrateSaga(MigrateSaga),
     /// Starts a redrive of dead letters.
     #[prost(message, tag = "70")]
     StartRedrive(StartRedrive),
@@ -227,6 +231,10 @@ impl Command {
     pub fn format(&self) -> u32 {
         // The first arm that matches counts, so among the arms for one command the newer features come first.
         let feature = match self {
+            Command::MigrateSaga(_) => Feature::Migrations,
+            Command::PutSaga(PutSaga { definition: Some(definition), .. }) if !definition.search.is_empty() => {
+                Feature::PayloadSearch
+            }
             Command::Receive(receive) if receive.max_first_bytes != 0 => Feature::SmallReceives,
             Command::Commit(commit) if commit.has_node_release() => Feature::NodeReleases,
             Command::Receive(receive) if receive.answers_checks => Feature::StepChecks,

@@ -171,6 +171,10 @@ features! {
     NodeReleases = 12,
     /// A receive can limit the size of its first message.
     SmallReceives = 12,
+    /// The command `MigrateSaga`.
+    Migrations = 12,
+    /// Definitions of sagas with `search`.
+    PayloadSearch = 12,
 }
 
 impl Feature {

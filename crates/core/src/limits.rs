@@ -198,8 +198,12 @@ pub const SAGA_LAST_LEASE_MS: u64 = 60_000;
 pub const OVERTAKEN_PER_QUEUE: u64 = 32;
 /// The most keys of a queue whose later steps go out of line. Their names are written with its counters.
 pub const LATER_STEP_KEYS: usize = 64;
-/// Search keys of a saga: each costs a small record.
+/// Search keys of a saga's start: each costs a small record.
 pub const SAGA_SEARCH_KEYS: usize = 3;
+/// Search keys of a saga, with those from the `search` of its definition. That may have as many paths.
+pub const SAGA_ALL_SEARCH_KEYS: usize = 16;
+/// Sagas in one migration request: other clients wait for its entry.
+pub const MIGRATION_SAGAS: usize = 100;
 /// Events that a saga remembers: its record holds them.
 pub const SAGA_EVENTS: usize = 64;
 /// Steps of a definition that run for each item. All their open items are ended in one entry.
@@ -339,6 +343,12 @@ pub(crate) const TICK_TIMERS_SHARE: TickShare = TickShare { keys: 2_000, bytes: 
 /// The same for each of the two kinds of timers of sagas. One of them may write thousands of keys: it publishes events with many
 /// copies. So it comes after all others.
 pub(crate) const TICK_SAGAS_SHARE: TickShare = TickShare { keys: 1_000, bytes: 1 << 20 };
+/// What one `MigrateSaga` may write before it stops.
+pub(crate) const MIGRATION_SHARE: TickShare = TickShare { keys: 500, bytes: 512 << 10 };
+/// The rows of one saga that a migration may renumber. The rest of the entry is for the steps that it starts.
+pub(crate) const MIGRATION_ROWS: TickShare = TickShare { keys: 7_000, bytes: 5 << 20 };
+/// Bytes of results after which a migration stops. The missed undos of one saga may take as many.
+pub(crate) const MIGRATION_ANSWER_BYTES: usize = 1 << 20;
 /// What one `TakeEvents` may write before it stops. It leaves half an entry for the last change of a saga.
 pub(crate) const TAKE_EVENTS_SHARE: TickShare = TickShare { keys: 2_000, bytes: 1 << 20 };
 /// Bytes of the events that it may read.

@@ -115,6 +115,11 @@ bugs! {
     PlainOutputSure "plain-output-sure" "a worker without an inbox is trusted to repeat its output",
     SkippedStepProves "skipped-step-proves" "`no_effect` counts as proof for a step that the lost cluster may have skipped",
     UndoneOptionPasses "undone-option-passes" "a saga goes on unasked without an optional step that the lost cluster has undone",
+    // In `core`, in migrations: see `OF_MIGRATIONS`.
+    SetKeepsNumbers "set-keeps-numbers" "a migration does not renumber the steps that ended without an answer",
+    OutputKeepsNumber "output-keeps-number" "a migration leaves the output of a step under its old number",
+    TimerKeepsNumber "timer-keeps-number" "a migration leaves the timers of a step under its old number",
+    MovedForgetsLease "moved-forgets-lease" "a message that a migration moves forgets that it was leased",
     // In `core`, where a saga starts.
     ResentUnmarked "resent-unmarked" "the saga of a start that is resent after a restore is not marked",
     // In `core`, where an event is copied.
@@ -204,6 +209,9 @@ impl Bug {
         Bug::CheckRunsHandler,
         Bug::ChecksUnasked,
     ];
+    /// The bugs of migrations. The tests in `tests/sagas` catch these.
+    pub const OF_MIGRATIONS: &'static [Bug] =
+        &[Bug::SetKeepsNumbers, Bug::OutputKeepsNumber, Bug::TimerKeepsNumber, Bug::MovedForgetsLease];
     /// The bugs of dependencies. Their histories catch these, in `tests/partners`.
     pub const OF_DEPENDENCIES: &'static [Bug] = &[Bug::SlotsLeak, Bug::OldLeaseCloses];
 }

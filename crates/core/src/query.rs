@@ -44,9 +44,12 @@ use crate::refs::{DependencyRef, QueueRef, SagaKey, SagaName, ScheduleRef, Singl
 use crate::rejection::Rejection;
 pub use crate::saga::info::{
     HaltCause, SagaDefinitionInfo, SagaDelivery, SagaEvent, SagaEventKind, SagaFailure, SagaFilter, SagaInfo, SagaItem,
-    SagaItemPage, SagaItems, SagaMessage, SagaOutput, SagaPage, SagaPastAttempts, SagaPhase, SagaStepAttempts,
-    SagaStepInfo, SagaStepLease, SagaStepPreview, SagaStepRuns, SagaStepState, StallReason, StalledSaga, StalledSagas,
+    SagaItemPage, SagaItems, SagaMessage, SagaOutput, SagaPage, SagaPastAttempts, SagaPhase, SagaSearchGap,
+    SagaStepAttempts, SagaStepInfo, SagaStepLease, SagaStepPreview, SagaStepRuns, SagaStepState, StallReason,
+    StalledSaga, StalledSagas,
 };
+use crate::saga::migrate::MigrateSaga;
+use crate::saga::migrate::result::SagasMigrated;
 use crate::singleton::fence::Fence;
 use crate::state::header::Header;
 use crate::time::{LeaseTime, Stamp, Timestamp, clock};
@@ -286,6 +289,13 @@ pub enum Query {
         /// The most sagas, 1 to [`crate::limits::PAGE`].
         limit: usize,
     },
+    /// What a migration would do. Nothing changes.
+    Migration {
+        /// The migration.
+        command: Box<MigrateSaga>,
+        /// Whether missed undos have the outputs of their steps.
+        with_payloads: bool,
+    },
     /// Unfinished sagas that nothing will move: each is a defect.
     StalledSagas {
         /// The `next` of an earlier part; empty: from the first saga.
@@ -441,6 +451,8 @@ pub enum Answer {
     SagaItems(Option<SagaItemPage>),
     /// To `Sagas`.
     Sagas(SagaPage),
+    /// To `Migration`; or why it would be refused as a whole.
+    Migration(Result<SagasMigrated, Rejection>),
     /// To `StalledSagas`.
     StalledSagas(StalledSagas),
     /// To `SagaStatuses`, by the name of the definition.

@@ -27,6 +27,7 @@ pub use crate::saga::cancel::SagaCancelled;
 pub use crate::saga::change::{SagaOutcome, SagaResult};
 pub use crate::saga::complete::StepCompleted;
 pub use crate::saga::events::take::EventsTaken;
+pub use crate::saga::migrate::result::{MigrationCause, MigrationOutcome, MissedUndo, SagaMigration, SagasMigrated};
 pub use crate::saga::put::SagaStored;
 pub use crate::saga::review_stalled::SagasReviewed;
 pub use crate::saga::start::SagaStarted;
@@ -60,7 +61,7 @@ pub struct Reply {
     /// The answer.
     #[prost(
         oneof = "Answered",
-        tags = "10, 11, 12, 13, 20, 21, 22, 23, 30, 32, 33, 36, 39, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 63, 70, 71, 75, 76, 77, 80, 82, 90"
+        tags = "10, 11, 12, 13, 20, 21, 22, 23, 30, 32, 33, 36, 39, 40, 41, 42, 43, 44, 50, 51, 52, 53, 54, 60, 61, 62, 63, 64, 70, 71, 75, 76, 77, 80, 82, 90"
     )]
     pub answered: Option<Answered>,
 }
@@ -134,6 +135,9 @@ pub enum Answered {
     /// To `TakeEvents`.
     #[prost(message, tag = "63")]
     EventsTaken(EventsTaken),
+    /// To `MigrateSaga`.
+    #[prost(message, tag = "64")]
+    SagasMigrated(SagasMigrated),
     /// To `StartRedrive`.
     #[prost(message, tag = "70")]
     RedriveStarted(RedriveChanged),

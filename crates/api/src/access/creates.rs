@@ -89,6 +89,7 @@ pub(super) fn of_command(command: &Command) -> Vec<Creates> {
         | Command::CancelReplay(_)
         | Command::AdvanceTopics(_)
         | Command::DeleteSaga(_)
+        | Command::MigrateSaga(_)
         | Command::DeleteSchedule(_)
         | Command::PauseSchedule(_)
         | Command::TriggerSchedule(_)

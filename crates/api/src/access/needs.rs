@@ -135,6 +135,8 @@ pub(super) fn of_command(command: &Command) -> Result<Vec<Need<'_>>, Denied> {
             definition.as_ref().map(|definition| of_definition(namespace, definition)).unwrap_or_default()
         }
         Command::DeleteSaga(DeleteSaga { saga }) => on(Configure, saga.as_ref()),
+        // The target's author was allowed to send to its queues.
+        Command::MigrateSaga(migrate) => on(Operate, migrate.saga.as_ref()),
         Command::PutSchedule(PutSchedule { schedule, settings, .. }) => {
             let mut needs = on(Configure, schedule.as_ref());
             let target = settings.as_ref().and_then(|settings| settings.target.as_ref());
@@ -295,6 +297,9 @@ pub(super) fn of_query(query: &Query) -> Result<Vec<Need<'_>>, Denied> {
         Query::SagaDefinition { saga, .. } => one(saga.needs(View)),
         Query::Saga { saga, with_payloads } | Query::SagaItems { saga, with_payloads, .. } => {
             one(saga.needs(if *with_payloads { Read } else { View }))
+        }
+        Query::Migration { command, with_payloads } => {
+            Ok(command.saga.iter().map(|saga| saga.needs(if *with_payloads { Read } else { View })).collect())
         }
         Query::Sagas { filter, .. } if filter.definition.is_empty() => one(Need::in_namespace(View, &filter.namespace)),
         Query::Sagas { filter, .. } => one(Need::new(View, &filter.namespace, &filter.definition)),

@@ -4,6 +4,7 @@
 
 pub(crate) mod definition;
 pub(crate) mod info;
+pub(crate) mod migration;
 pub(crate) mod preview;
 
 use std::time::Duration;
@@ -235,7 +236,17 @@ pub(crate) fn phase_to_wire(phase: SagaPhase) -> v1::SagaPhase {
 
 /// What the worker of a saga's message gets beside the input. `skipped` is the time that a node for tests has skipped.
 pub(crate) fn delivery(delivery: SagaDelivery, skipped: Duration) -> v1::SagaDelivery {
-    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum, check } = delivery;
+    let SagaDelivery {
+        message,
+        outputs,
+        started_at,
+        repeats_since,
+        repeats_until,
+        input_checksum,
+        check,
+        new_undo,
+        step_unknown,
+    } = delivery;
     v1::SagaDelivery {
         outputs: outputs.into_iter().map(|output| (output.step, output.output)).collect(),
         started_at: started_at.map(|at| field::timestamp_of_ms(at.0)),
@@ -243,6 +254,8 @@ pub(crate) fn delivery(delivery: SagaDelivery, skipped: Duration) -> v1::SagaDel
         repeats_until: repeats_until.map(|at| field::timestamp_of_ms(at.0)),
         input_checksum,
         check,
+        new_undo,
+        step_unknown,
         skipped: (!skipped.is_zero()).then(|| field::duration(skipped)),
         ..step_of_message(message)
     }
@@ -384,9 +397,12 @@ mod tests {
             repeats_until: None,
             input_checksum: 7,
             check: true,
+            new_undo: true,
+            step_unknown: false,
         };
         let wire = delivery(step, Duration::ZERO);
         assert_eq!((wire.input_checksum, wire.check), (7, true));
+        assert_eq!((wire.new_undo, wire.step_unknown), (true, false));
         assert_eq!(wire.idempotency_key, "default|order|pay|undo|o-1");
         assert_eq!(wire.outputs.get("reserve"), Some(&Bytes::from("42")));
         assert!(wire.undo);

@@ -58,7 +58,8 @@ pub(super) fn check(image: &super::Image) -> Result<(), String> {
     for record in bindings.definitions.values() {
         for queue in &record.draining {
             let sagas = image.sagas.records.values().filter(|saga| saga.definition == record.number);
-            let unfinished = sagas.filter(|saga| saga.version <= queue.last_version && saga.forget_ms == 0).count();
+            let unfinished =
+                sagas.filter(|saga| saga.oldest_version() <= queue.last_version && saga.forget_ms == 0).count();
             if unfinished == 0 || u64::try_from(unfinished) != Ok(queue.unfinished) {
                 return Err(format!("{queue:?} drains for {unfinished} sagas"));
             }

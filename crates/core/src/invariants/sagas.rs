@@ -83,7 +83,7 @@ fn expected_rows(id: u64, saga: &SagaRecord) -> Vec<Bytes> {
     if saga.is_stuck() {
         rows.push(keys::saga_review(saga.definition, saga.phase, saga.phase_since_ms, id));
     }
-    rows.extend(saga.search_keys.iter().map(|key| keys::saga_search(&saga.key.namespace, key, id)));
+    rows.extend(saga.all_search_keys().map(|key| keys::saga_search(&saga.key.namespace, key, id)));
     rows.extend(saga.outputs.iter().map(|output| keys::saga_output(id, output.step)));
     rows.into_iter().map(Bytes::from).collect()
 }

@@ -118,6 +118,9 @@ fn answer(txn: &mut Txn<'_>, query: &Query) -> Result<Answer, Fault> {
             Answer::SagaItems(page.transpose()?.flatten())
         }
         Query::Sagas { filter, after, limit } => Answer::Sagas(saga::listing::list(txn, filter, after, *limit)?),
+        Query::Migration { command, with_payloads } => {
+            Answer::Migration(or_rejection(saga::migrate::dry_run(txn, command, *with_payloads))?)
+        }
         Query::StalledSagas { from, limit } => Answer::StalledSagas(stalled::find(txn, from, *limit)?),
         Query::SagaStatuses { namespace, definitions } => {
             Answer::SagaStatuses(super::saga_figures::statuses(txn, namespace, definitions)?)

@@ -188,6 +188,16 @@ impl Past {
         let report = state.has_report.then(|| report::read(txn, found.place, true)).transpose()?;
         Ok(Self { history: state.history, failures: failures(txn, found.place, &state)?, report })
     }
+
+    /// Stores it at the message's new place.
+    pub(crate) fn put(self, txn: &mut Txn<'_>, place: Place) {
+        if let Some(report) = &self.report {
+            txn.put(keys::report(place.queue, place.sequence), report);
+        }
+        for (number, failure) in self.failures {
+            txn.overlay.put(keys::failure(place.queue, place.sequence, number), failure);
+        }
+    }
 }
 
 /// Puts a message that was removed from its place into a queue. Its origin still leads to it.
@@ -205,12 +215,7 @@ pub(crate) fn put_moved(
     if let Some(origin) = origin {
         index::put_moved(txn, origin, place);
     }
-    if let Some(report) = &past.report {
-        txn.put(keys::report(place.queue, place.sequence), report);
-    }
-    for (number, failure) in past.failures {
-        txn.overlay.put(keys::failure(place.queue, place.sequence, number), failure);
-    }
+    past.put(txn, place);
     Ok(place)
 }
 

@@ -193,7 +193,7 @@ impl Instance {
             counted.unfinished = counted.unfinished.saturating_sub(1);
             let ended = if phase == SagaPhase::Completed { &mut counted.completed } else { &mut counted.compensated };
             *ended = ended.saturating_add(has_started.into());
-            drained = draining::count_end(counted, self.record.version);
+            drained = draining::count_end(counted, self.record.oldest_version());
         })?;
         drained.iter().for_each(|queue| binding::unbind(txn, &key.namespace, queue));
         Ok(())

@@ -30,6 +30,9 @@ pub struct SagaDefinition {
     /// The queue whose messages start, signal and cancel its sagas.
     #[prost(message, optional, tag = "7")]
     pub events: Option<SagaEvents>,
+    /// Paths in the input, or in the output of an outer step, whose values become search keys.
+    #[prost(string, repeated, tag = "8")]
+    pub search: Vec<String>,
 }
 
 impl SagaDefinition {

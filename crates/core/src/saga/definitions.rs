@@ -9,10 +9,10 @@ use crate::keys::{self, Builder, Key, Tag};
 use crate::refs::SagaName;
 use crate::rejection::{Rejection, SagaLimit};
 use crate::saga::definition::{SagaDefinition, SagaStep};
-use crate::saga::events::draining::DrainingQueue;
+use crate::saga::events::draining::{self, DrainingQueue};
 use crate::saga::expressions::Expressions;
 use crate::saga::graph::Graph;
-use crate::saga::instance::counted;
+use crate::saga::instance::{SagaRecord, counted};
 use crate::state::Txn;
 
 /// A definition with its counters. An entry that starts or ends sagas writes it once.
@@ -140,6 +140,11 @@ impl SagaDefinition {
         self.steps.get(usize::try_from(step).ok()?)
     }
 
+    /// The step with this name.
+    pub(crate) fn step_named(&self, name: &str) -> Option<&SagaStep> {
+        self.steps.iter().find(|step| step.name == name)
+    }
+
     /// The number of the step with this name.
     pub(crate) fn number_of(&self, name: &str) -> Option<u32> {
         (0u32..).zip(&self.steps).find(|(_, step)| step.name == name).map(|(number, _)| number)
@@ -210,6 +215,16 @@ pub(crate) fn forget_saga(
         txn.overlay.delete(keys::saga_version(number, version));
     }
     Ok(())
+}
+
+/// Counts a saga that moves to another version. Deletes its old version if no other saga needs that.
+pub(crate) fn move_saga(txn: &mut Txn<'_>, saga: &SagaRecord, to: u32) -> Result<(), Fault> {
+    let (namespace, name) = (&saga.key.namespace, &saga.key.definition);
+    change(txn, namespace, name, saga.definition, |record| {
+        record.count(to, u64::saturating_add);
+        draining::count_move(record, saga.oldest_version(), to);
+    })?;
+    forget_saga(txn, namespace, name, saga.definition, saga.version)
 }
 
 /// Takes the versions that nothing needs off the record, and returns them.

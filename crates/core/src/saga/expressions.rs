@@ -5,6 +5,7 @@ use crate::limits;
 use crate::rejection::{Rejection, invalid};
 use crate::saga::definition::{SagaDefinition, SagaStep, StepKind};
 use crate::saga::graph::Graph;
+use crate::saga::search;
 
 /// What a step reads of its saga's data.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -15,15 +16,21 @@ pub(crate) struct StepExpressions {
     pub path: Option<Path>,
 }
 
-/// Those of all steps. It is empty if no step reads anything.
+/// Those of a definition.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Expressions(Vec<StepExpressions>);
+pub(crate) struct Expressions {
+    /// Those of all steps. It is empty if no step reads anything.
+    steps: Vec<StepExpressions>,
+    /// The paths of its `search`.
+    pub search: Vec<Path>,
+}
 
 impl Expressions {
     /// Parses those of a definition.
     pub(crate) fn of(definition: &SagaDefinition) -> Result<Self, Rejection> {
+        let search = search::parse(definition)?;
         if definition.steps.iter().all(|step| step.when.is_empty() && path_of(step).is_none()) {
-            return Ok(Self::default());
+            return Ok(Self { steps: Vec::new(), search });
         }
         let mut all = Vec::with_capacity(definition.steps.len());
         for (number, step) in (0u32..).zip(&definition.steps) {
@@ -33,27 +40,27 @@ impl Expressions {
             let path = path_of(step).map(|(field, path)| Path::parse(path).map_err(|e| wrong(field, e.to_string())));
             all.push(StepExpressions { when: when.transpose()?, path: path.transpose()? });
         }
-        Ok(Self(all))
+        Ok(Self { steps: all, search })
     }
 
     /// Whether no step reads anything.
     pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.steps.is_empty()
     }
 
     /// The condition of a step.
     pub(crate) fn when(&self, step: u32) -> Option<&Condition> {
-        self.0.get(usize::try_from(step).ok()?)?.when.as_ref()
+        self.steps.get(usize::try_from(step).ok()?)?.when.as_ref()
     }
 
     /// The path of a step's list, of its time or of its key.
     pub(crate) fn path(&self, step: u32) -> Option<&Path> {
-        self.0.get(usize::try_from(step).ok()?)?.path.as_ref()
+        self.steps.get(usize::try_from(step).ok()?)?.path.as_ref()
     }
 
     /// Checks that each step reads only the input, its item, and earlier steps.
     pub(crate) fn check(&self, definition: &SagaDefinition, graph: &Graph) -> Result<(), Rejection> {
-        for (number, (step, StepExpressions { when, path })) in (0u32..).zip(definition.steps.iter().zip(&self.0)) {
+        for (number, (step, StepExpressions { when, path })) in (0u32..).zip(definition.steps.iter().zip(&self.steps)) {
             let of_when = when.iter().flat_map(Condition::reads).map(|read| ("when", read));
             let of_path = path_of(step).zip(path.as_ref());
             let of_path = of_path.map(|((field, _), path)| (field, Read::Text(path.root().clone())));
@@ -62,7 +69,7 @@ impl Expressions {
                     .map_err(|why| invalid(&definition.field(number, field), why))?;
             }
         }
-        Ok(())
+        search::check(definition, &self.search)
     }
 }
 

@@ -62,12 +62,12 @@ pub(crate) type Listed = (Option<u32>, Vec<Range<usize>>);
 impl Instance {
     /// Whether a step that is reached is to be carried out.
     pub(crate) fn is_wanted(&mut self, txn: &mut Txn<'_>, at: At) -> Result<Result<bool, Undecided>, Fault> {
-        if self.expressions.when(at.step).is_none() {
+        if self.expressions.when(at.step).is_none() || self.record.is_still_wanted(at) {
             return Ok(Ok(true));
         }
         let expressions = self.expressions.clone();
         let decided =
-            self.read(txn, at, |facts| expressions.when(at.step).map_or(Ok(true), |when| when.decide(facts)))?;
+            self.read(txn, at.item, |facts| expressions.when(at.step).map_or(Ok(true), |when| when.decide(facts)))?;
         Ok(decided.map(|is_wanted| planted::remembered(at.step, is_wanted)))
     }
 
@@ -75,14 +75,14 @@ impl Instance {
     pub(crate) fn list(&mut self, txn: &mut Txn<'_>, step: u32) -> Result<Result<Listed, Undecided>, Fault> {
         let path = self.path(step)?;
         let source = self.source(&path);
-        self.read(txn, step.into(), |facts| Ok((source, path.items(facts, limits::SAGA_ITEMS)?)))
+        self.read(txn, None, |facts| Ok((source, path.items(facts, limits::SAGA_ITEMS)?)))
     }
 
     /// The time of a `wait_until`.
     pub(crate) fn time(&mut self, txn: &mut Txn<'_>, step: u32) -> Result<Result<u64, Undecided>, Fault> {
         let (path, now_ms) = (self.path(step)?, txn.header.cluster_ms);
         let syntax = TimeSyntax::of_format(txn.header.entry_format());
-        self.read(txn, step.into(), |facts| within_reach(&path, path.time_ms(syntax, facts)?, now_ms))
+        self.read(txn, None, |facts| within_reach(&path, path.time_ms(syntax, facts)?, now_ms))
     }
 
     /// The value at the `key` of a step; `None`: it has no `key`.
@@ -91,7 +91,7 @@ impl Instance {
             return Ok(Ok(None));
         }
         let path = self.path(at.step)?;
-        self.read(txn, at, |facts| path.key(facts).map(Some))
+        self.read(txn, at.item, |facts| path.key(facts).map(Some))
     }
 
     /// The step in whose output a path begins.
@@ -112,20 +112,21 @@ impl Instance {
         self.expressions.path(step).cloned().ok_or_else(missing)
     }
 
-    fn read<T>(
+    /// Evaluates something as the steps of an item see the saga; `None`: as the outer steps do.
+    pub(crate) fn read<T>(
         &mut self,
         txn: &mut Txn<'_>,
-        at: At,
+        item: Option<Item>,
         read: impl FnOnce(&mut Reader<'_, '_>) -> Result<T, Undecided>,
     ) -> Result<Result<T, Undecided>, Fault> {
-        let mut reader = Reader { txn, saga: self, item: at.item, fault: None };
+        let mut reader = Reader { txn, saga: self, item, fault: None };
         let result = read(&mut reader);
         reader.fault.map_or(Ok(result), Err)
     }
 }
 
 /// The saga as one of its steps sees it.
-struct Reader<'a, 'v> {
+pub(crate) struct Reader<'a, 'v> {
     txn: &'a mut Txn<'v>,
     saga: &'a mut Instance,
     item: Option<Item>,

@@ -13,6 +13,7 @@ use crate::state::Txn;
 /// All that the phase and the status of a saga follow from. Most changes of a saga with many items leave it as it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Standing {
+    version: u32,
     phase: i32,
     marks: Marks,
     stuck: Steps,
@@ -24,6 +25,7 @@ impl Standing {
     pub(crate) fn of(record: &SagaRecord) -> Self {
         let mut stuck = record.open.iter().filter(|open| open.stuck);
         Self {
+            version: record.version,
             phase: record.phase,
             marks: record.marks(),
             stuck: stuck.clone().fold(Steps::NONE, |all, open| all | Steps::of(open.step)),

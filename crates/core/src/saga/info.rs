@@ -72,8 +72,12 @@ pub struct SagaInfo {
     pub phase_since: Timestamp,
     /// When it is cancelled unless its pivot begins before; `None`: that is over.
     pub deadline: Option<Timestamp>,
-    /// Its search keys.
+    /// The search keys of its start.
     pub search_keys: Vec<String>,
+    /// The search keys from the `search` of its definition, if payloads were asked for.
+    pub payload_search_keys: Vec<String>,
+    /// The paths of that `search` that have not given all their keys. A list leaves them out.
+    pub search_gaps: Vec<SagaSearchGap>,
     /// How many of its steps are stuck.
     pub stuck: u32,
     /// How many of its steps a person has given up: their work, or their undo, was never done.
@@ -106,6 +110,17 @@ pub struct SagaInfo {
     pub marked: bool,
     /// Why a marked saga waits for an operator.
     pub halted_by: Option<HaltCause>,
+}
+
+/// A path of `search` that gave no key, or not all of its keys.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct SagaSearchGap {
+    /// The path.
+    #[prost(string, tag = "1")]
+    pub path: String,
+    /// Why. It never quotes the value, so it needs no permission to read payloads.
+    #[prost(string, tag = "2")]
+    pub reason: String,
 }
 
 /// Why a marked saga is halted, with the numbers that records hold.
@@ -324,6 +339,8 @@ pub enum SagaEventKind {
     NotPublished = 17,
     /// A step is skipped.
     StepSkipped = 18,
+    /// It has moved to another version. The text says from which, who moved it, and why.
+    Migrated = 19,
 }
 
 /// A stored definition.
@@ -458,6 +475,11 @@ pub struct SagaDelivery {
     pub input_checksum: u32,
     /// Whether the worker is only asked if the step is still done.
     pub check: bool,
+    /// Whether a migration has added this undo, or changed its queue, after the step may have run. The worker's inbox may not know
+    /// the step then.
+    pub new_undo: bool,
+    /// With `new_undo`: whether the step has ended without an answer.
+    pub step_unknown: bool,
 }
 
 /// The output of a step.

@@ -9,7 +9,7 @@ use crate::fault::{Fault, broken};
 use crate::ids::PlaceRecord;
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
-use crate::query::SagaPhase;
+use crate::query::{SagaPhase, SagaSearchGap};
 use crate::refs::SagaKey;
 use crate::saga::announce::Announced;
 use crate::saga::at::{At, Item};
@@ -22,6 +22,7 @@ use crate::saga::hints::Standing;
 use crate::saga::items::EachRecord;
 use crate::saga::marked::RestoredRecord;
 use crate::saga::marks::ChangedItem;
+use crate::saga::migrate::record::MigrationRecord;
 use crate::saga::parts::Part;
 use crate::saga::proof::ProofRecord;
 use crate::saga::rule::Position;
@@ -99,7 +100,7 @@ pub(crate) struct SagaRecord {
     /// The input's media type.
     #[prost(string, tag = "22")]
     pub content_type: String,
-    /// Its search keys.
+    /// The search keys of its start.
     #[prost(string, repeated, tag = "23")]
     pub search_keys: Vec<String>,
     /// Its last events, oldest first.
@@ -141,6 +142,15 @@ pub(crate) struct SagaRecord {
     /// Present if it goes on only on [proof](crate::saga::proof), or did so until its pivot.
     #[prost(message, optional, tag = "36")]
     pub proof: Option<ProofRecord>,
+    /// The search keys from the [`search`](crate::saga::search) of its definition.
+    #[prost(string, repeated, tag = "37")]
+    pub payload_keys: Vec<String>,
+    /// The paths of that `search` that have not given all their keys.
+    #[prost(message, repeated, tag = "38")]
+    pub search_gaps: Vec<SagaSearchGap>,
+    /// Present if it has been [migrated](crate::saga::migrate).
+    #[prost(message, optional, boxed, tag = "39")]
+    pub migration: Option<Box<MigrationRecord>>,
 }
 
 /// A step that is live or stuck.
@@ -179,6 +189,9 @@ pub(crate) struct OpenStep {
     /// A hash of the failure that made it stuck, if a call or an event reported that.
     #[prost(fixed64, optional, tag = "11")]
     pub reported_failure: Option<u64>,
+    /// Whether it is stuck on a condition or a path that a migration has replaced. A retry evaluates the new one.
+    #[prost(bool, tag = "12")]
+    pub asks_again: bool,
 }
 
 impl OpenStep {
@@ -341,6 +354,17 @@ impl Instance {
         Ok(Self { listed, standing, ..Self::new(number, record, plan) })
     }
 
+    /// Gives it another version. The caller renumbers its steps.
+    pub(crate) fn set_version(&mut self, version: u32, Plan { definition, graph, expressions }: Plan) {
+        (self.record.version, self.texts) = (version, Texts::default());
+        (self.definition, self.graph, self.expressions) = (definition, graph, expressions);
+    }
+
+    /// Its version.
+    pub(crate) fn plan(&self) -> Plan {
+        Plan { definition: self.definition.clone(), graph: self.graph.clone(), expressions: self.expressions.clone() }
+    }
+
     /// Stores it, and what the lists say of it.
     pub(crate) fn save(mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
         self.save_items(txn);
@@ -363,8 +387,9 @@ impl Instance {
         self.definition.step(step).ok_or_else(missing)
     }
 
-    /// Stores the output of a step; an empty one is not stored.
+    /// Stores the output of a step, and its search keys. An empty output is not stored.
     pub(crate) fn put_output(&mut self, txn: &mut Txn<'_>, at: At, output: &Bytes) -> Result<(), Fault> {
+        self.index_output(txn, at, output);
         if output.is_empty() {
             return Ok(());
         }

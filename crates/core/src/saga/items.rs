@@ -100,8 +100,18 @@ impl EachRecord {
         Some(index)
     }
 
-    fn keep_for_undo(&mut self, index: u32) {
+    /// Lets an item wait for a place, to be undone.
+    pub(crate) fn keep_for_undo(&mut self, index: u32) {
         set_bit(&mut self.to_undo, index);
+    }
+
+    /// Gives an item a place again, unless it has one.
+    pub(crate) fn reopen(&mut self, index: u32) {
+        let (byte, bit) = bit_of(index);
+        self.to_undo.get_mut(byte).into_iter().for_each(|byte| *byte &= !bit);
+        if !self.open.contains(&index) {
+            self.open.push(index);
+        }
     }
 
     /// The next item that waits to be undone, from the last one down.

@@ -75,7 +75,7 @@ pub(crate) fn update(
     let definition = record.definition;
     if before.is_none() {
         for key in &record.search_keys {
-            txn.overlay.put(keys::saga_search(&record.key.namespace, key, number), Vec::new());
+            add_search_key(txn, number, record, key);
         }
     }
     let rows_before = before.map(|before| before.rows(definition, number)).unwrap_or_default();
@@ -97,10 +97,15 @@ pub(crate) fn update(
     Ok(())
 }
 
+/// Lets a saga be found by a key.
+pub(crate) fn add_search_key(txn: &mut Txn<'_>, number: u64, record: &SagaRecord, key: &str) {
+    txn.overlay.put(keys::saga_search(&record.key.namespace, key, number), Vec::new());
+}
+
 /// Takes a finished saga off all lists.
 pub(crate) fn leave(txn: &mut Txn<'_>, number: u64, record: &SagaRecord) {
     txn.overlay.delete(phase_key(record.definition, record.phase, record.phase_since_ms, number));
-    for key in &record.search_keys {
+    for key in record.all_search_keys() {
         txn.overlay.delete(keys::saga_search(&record.key.namespace, key, number));
     }
 }

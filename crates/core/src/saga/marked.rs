@@ -16,11 +16,10 @@ use crate::rejection::{Rejection, SagaStepRef, StepObstacle};
 use crate::saga::at::At;
 use crate::saga::complete::{CompleteStep, StepResult, is_repeat};
 use crate::saga::definition::StepKind;
-use crate::saga::instance::{Instance, OpenStep, SagaRecord, remove};
+use crate::saga::instance::{Instance, OpenStep, SagaRecord};
 use crate::saga::message::{self, Withdrawn};
 use crate::saga::outcome::Effect;
 use crate::saga::start::{self, StartSaga};
-use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
 use crate::saga::{clock, give_up};
 use crate::state::Txn;
@@ -212,8 +211,7 @@ impl Instance {
         for at in self.end_halt() {
             self.close(txn, at)?;
             if !self.marks(txn, at.item)?.done.has(at.step) {
-                self.mark(txn, at, |marks| marks.failed.remove(at.step))?;
-                remove(&mut self.record.unanswered, Steps::of(at.step));
+                self.forget_failure(txn, at)?;
             }
         }
         if !self.has_begun_pivot() {

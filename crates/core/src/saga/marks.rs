@@ -5,6 +5,7 @@ use prost::Message as _;
 use crate::fault::Fault;
 use crate::saga::at::{At, Item};
 use crate::saga::instance::{Instance, OpenStep, OutputSize, SagaRecord};
+use crate::saga::migrate::renumber::Numbers;
 use crate::saga::parts::Part;
 use crate::saga::rule::Position;
 use crate::saga::steps::Steps;
@@ -35,6 +36,16 @@ impl Marks {
     /// The steps that were carried out with success.
     pub(crate) fn succeeded(self) -> Steps {
         self.done.without(self.failed | self.unknown | self.skipped | self.given_up)
+    }
+
+    /// The steps that may have had an effect.
+    pub(crate) fn effective(self) -> Steps {
+        self.done.without(self.failed | self.skipped) | self.unknown
+    }
+
+    /// The steps that have ended in any way.
+    pub(crate) fn ended(self) -> Steps {
+        self.done | self.failed | self.unknown
     }
 
     /// Where these steps are, beside those that are open.
@@ -96,6 +107,17 @@ macro_rules! with_marks {
 
 with_marks!(SagaRecord: done, failed, unknown, undone, given_up, skipped, deferred, cancelled);
 with_marks!(ItemRecord: done, failed, unknown, undone, given_up, skipped, deferred, cancelled);
+
+impl ItemRecord {
+    /// The same in another version.
+    pub(crate) fn renumbered(&self, numbers: &Numbers) -> Self {
+        let Self { done, failed, unknown, undone, given_up, skipped, deferred: _, cancelled, outputs, counted } = self;
+        let [done, failed, unknown, undone, given_up, skipped, cancelled] =
+            [done, failed, unknown, undone, given_up, skipped, cancelled].map(|set| numbers.set(*set));
+        let (outputs, counted) = (numbers.outputs(outputs), *counted);
+        Self { done, failed, unknown, undone, given_up, skipped, deferred: 0, cancelled, outputs, counted }
+    }
+}
 
 /// The row of an item that a transition has changed.
 #[derive(Debug, Clone)]

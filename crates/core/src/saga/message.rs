@@ -65,6 +65,11 @@ impl StepOfMessage {
         if self.check { saga.check(self.at()) } else { saga.open(self.at()) }
     }
 
+    /// Whether its numbers may be those of another version: a migration renumbers only the messages that its saga waits for.
+    fn may_be_stale(&self, saga: &SagaRecord) -> bool {
+        saga.migration.is_some() && self.open_in(saga).is_none()
+    }
+
     /// Which step it is.
     pub(crate) fn at(&self) -> At {
         At { step: self.step, item: self.item }
@@ -79,11 +84,26 @@ pub(crate) fn send(
     work: Work,
     own_key: Option<&str>,
 ) -> Result<Place, Fault> {
+    let definition = saga.step(at.step)?;
+    let (name, rank) = match work {
+        Work::Step => (&definition.queue, saga.graph.steps_before(at.step).len()),
+        Work::Undo | Work::Check => (&definition.undo, step_order::UNDO_RANK),
+    };
+    let name = QueueRef { namespace: saga.record.key.namespace.clone(), name: name.clone() };
+    let (priority, message) = (saga.record.message_priority(work == Work::Undo), record(txn, saga, at, work)?);
+    put(txn, &name, priority, Some(rank), message, |txn, source| match own_key {
+        Some(value) => Ok(source::key_of(value)),
+        None => {
+            Ok(source.key(&Content { headers: headers(txn, saga.number, &saga.record)?, ..Content::default() }, ""))
+        }
+    })
+}
+
+/// The part of such a message that its queue does not decide.
+pub(crate) fn record(txn: &Txn<'_>, saga: &Instance, at: At, work: Work) -> Result<MessageRecord, Fault> {
     let At { step, item } = at;
     let (undo, check) = (work == Work::Undo, work == Work::Check);
     let definition = saga.step(step)?;
-    let name = if undo || check { &definition.undo } else { &definition.queue };
-    let name = QueueRef { namespace: saga.record.key.namespace.clone(), name: name.clone() };
     let pivot = definition.pivot;
     let size = size(txn, saga, at, undo)?;
     // From the pivot on, and for an undo or a check, the time decides when it is enough, and not the attempts.
@@ -92,18 +112,11 @@ pub(crate) fn send(
         retry if has_attempts => retry,
         retry => Some(RetryPolicy { max_attempts: Some(0), ..retry.unwrap_or_default() }),
     };
-    let message = MessageRecord {
+    Ok(MessageRecord {
         size,
         retry,
         saga: Some(StepOfMessage { saga: saga.number, step, undo, pivot: pivot && !undo, item, check }),
         ..MessageRecord::default()
-    };
-    let rank = if undo || check { step_order::UNDO_RANK } else { saga.graph.steps_before(step).len() };
-    put(txn, &name, saga.record.message_priority(undo), Some(rank), message, |txn, source| match own_key {
-        Some(value) => Ok(source::key_of(value)),
-        None => {
-            Ok(source.key(&Content { headers: headers(txn, saga.number, &saga.record)?, ..Content::default() }, ""))
-        }
     })
 }
 
@@ -182,6 +195,9 @@ pub(crate) fn content(txn: &Txn<'_>, of: &StepOfMessage) -> Result<Content, Faul
     // A message that a purge has left behind may outlive its saga.
     let Some(record) = txn.record::<SagaRecord>("a saga", &keys::saga(of.saga))? else { return Ok(Content::default()) };
     let Some(item) = of.item else { return input(txn, of.saga, &record) };
+    if of.may_be_stale(&record) {
+        return Ok(Content::default());
+    }
     // A copy: the item is a slice of a larger text, which would otherwise stay in memory with it.
     let mut list = List::read(txn, of.saga, &record, item.each)?;
     let body = Bytes::copy_from_slice(&list.item(txn, of.saga, &record, item.index)?);
@@ -192,7 +208,8 @@ pub(crate) fn content(txn: &Txn<'_>, of: &StepOfMessage) -> Result<Content, Faul
 /// To which saga a message belongs; `None`: the saga has been forgotten.
 pub(crate) fn describe(txn: &Txn<'_>, of: &StepOfMessage) -> Result<Option<SagaMessage>, Fault> {
     let Some(saga) = Instance::load(txn, of.saga)? else { return Ok(None) };
-    Ok(Some(SagaMessage { step: saga.name(of.at())?, undo: of.undo, saga: saga.record.key }))
+    let step = if of.may_be_stale(&saga.record) { String::new() } else { saga.name(of.at())? };
+    Ok(Some(SagaMessage { step, undo: of.undo, saga: saga.record.key }))
 }
 
 /// A rejection that names the saga and the step to which a message belongs.
@@ -223,6 +240,8 @@ pub(crate) fn delivery(txn: &Txn<'_>, of: &StepOfMessage, body: &[u8]) -> Result
     let started_at = Some(Timestamp(saga.record.started_ms));
     let input_checksum = input::checksum(txn, &saga, of.item.is_none().then_some(body))?;
     let (repeats_since, repeats_until) = saga.repeats(txn)?.unzip();
+    let new_undo = of.undo && saga.record.has_new_undo(of.step);
+    let step_unknown = new_undo && saga.marks(txn, of.item)?.unknown.has(of.step);
     let message = SagaMessage { step: saga.name(of.at())?, undo: of.undo || of.check, saga: saga.record.key };
     Ok(Some(SagaDelivery {
         message,
@@ -232,6 +251,8 @@ pub(crate) fn delivery(txn: &Txn<'_>, of: &StepOfMessage, body: &[u8]) -> Result
         repeats_until,
         input_checksum,
         check: of.check,
+        new_undo,
+        step_unknown,
     }))
 }
 

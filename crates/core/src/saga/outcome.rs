@@ -108,6 +108,7 @@ impl Instance {
         if self.record.open(at).is_some_and(|open| open.undo) {
             return self.stick(txn, at, why);
         }
+        let effect = self.record.effect_of_all_attempts(at, effect);
         let is_unknown = self.settle_effect(txn, at, effect)?;
         let kind = if is_unknown { SagaEventKind::StepUnknown } else { SagaEventKind::StepFailed };
         self.note(txn, kind, Some(at), why);
@@ -140,7 +141,7 @@ impl Instance {
 
     /// Goes on after an optional step has failed. If it may have had an effect, that is undone at once: no later step relies on it, and a
     /// saga that completes would never undo it.
-    fn go_on_without(&mut self, txn: &mut Txn<'_>, at: At, is_unknown: bool) -> Result<(), Fault> {
+    pub(crate) fn go_on_without(&mut self, txn: &mut Txn<'_>, at: At, is_unknown: bool) -> Result<(), Fault> {
         self.mark(txn, at, |marks| marks.done.insert(at.step))?;
         self.note_unsure(at.step);
         let is_in_doubt = is_unknown && !self.step(at.step)?.undo.is_empty() && txn.header.has(Feature::UndoInDoubt);
@@ -164,6 +165,12 @@ impl Instance {
             is_not.remove(at.step);
         })?;
         Ok(is_unknown)
+    }
+
+    /// Forgets the failure of a step that starts again from its condition.
+    pub(crate) fn forget_failure(&mut self, txn: &Txn<'_>, at: At) -> Result<(), Fault> {
+        remove(&mut self.record.unanswered, Steps::of(at.step));
+        self.mark(txn, at, |marks| marks.failed.remove(at.step))
     }
 
     /// Notes that a signal step has ended without its signal, so that a signal which comes later is not taken for a repeat.

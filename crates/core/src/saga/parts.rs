@@ -6,6 +6,7 @@ use crate::fault::{Fault, broken};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::saga::at::{At, Item};
 use crate::saga::instance::{Instance, SagaRecord};
+use crate::saga::migrate::renumber::Numbers;
 use crate::state::Txn;
 
 /// Up to so many rows are deleted one by one. A deleted range slows every read of the store, so small sagas leave none.
@@ -47,6 +48,20 @@ impl Part {
             Part::ItemKeys(step) => (9, step.into()),
         };
         Builder::new(Tag::SagaPart).number(saga).byte(kind).number(number).0
+    }
+
+    /// The same row in another version; `None`: that lacks its step. A row with a step's number must also be in
+    /// [`Rows::of`](crate::saga::migrate::rows::Rows::of).
+    pub(crate) fn renumbered(self, numbers: &Numbers) -> Option<Self> {
+        Some(match self {
+            Part::Headers | Part::InputPage(_) => self,
+            Part::Offsets(step) => Part::Offsets(numbers.step(step)?),
+            Part::Item(item) => Part::Item(numbers.item(item)?),
+            Part::Output(at) => Part::Output(numbers.at(at)?),
+            Part::Attempts { at, undo } => Part::Attempts { at: numbers.at(at)?, undo },
+            Part::Excerpts(step) => Part::Excerpts(numbers.step(step)?),
+            Part::ItemKeys(step) => Part::ItemKeys(numbers.step(step)?),
+        })
     }
 
     /// Reads a row that must exist.

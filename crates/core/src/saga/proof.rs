@@ -14,6 +14,7 @@ use crate::saga::clock;
 use crate::saga::instance::{Instance, OpenStep, SagaRecord};
 use crate::saga::lost_steps::STEP_UNDONE;
 use crate::saga::message::{self, Work};
+use crate::saga::migrate::renumber::Numbers;
 use crate::saga::outcome::Effect;
 use crate::saga::timeline::Why;
 use crate::state::Txn;
@@ -45,6 +46,16 @@ pub(crate) struct ProofRecord {
     /// The pauses that may have been closed for lack of proof. They keep their ends.
     #[prost(message, repeated, tag = "8")]
     pauses: Vec<OpenStep>,
+}
+
+impl ProofRecord {
+    /// The same in another version, once its checks have been withdrawn.
+    pub(crate) fn renumbered(self, numbers: &Numbers) -> Self {
+        let Self { checks: _, next_step: _, next_index: _, unproven, vouched, pivot_leased, unsure, pauses } = self;
+        let (unsure, pauses) =
+            (numbers.set(unsure), pauses.into_iter().filter_map(|open| numbers.open(open)).collect());
+        Self { checks: Vec::new(), next_step: u32::MAX, next_index: 0, unproven, vouched, pivot_leased, unsure, pauses }
+    }
 }
 
 impl SagaRecord {
@@ -119,6 +130,27 @@ impl Instance {
             }
         }
         Ok(())
+    }
+
+    /// Sends all checks again, to the undos of a new version. What it has found out stays.
+    pub(crate) fn prove_again(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        let Some(ProofRecord { unproven, vouched, .. }) = self.record.proof else { return Ok(()) };
+        self.begin_proof(txn)?;
+        if let Some(proof) = &mut self.record.proof {
+            (proof.unproven, proof.vouched) = (unproven, vouched);
+        }
+        Ok(())
+    }
+
+    /// Halts it for a new doubt, for which no operator has vouched yet.
+    pub(crate) fn doubt_again(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        self.record.proof.get_or_insert_default().vouched = false;
+        self.lack_proof(txn)
+    }
+
+    /// Whether it goes on only on proof, and no worker of this cluster has had its pivot.
+    pub(crate) fn can_still_prove(&self) -> bool {
+        self.is_proving() && self.record.proof.as_ref().is_some_and(|proof| !proof.pivot_leased)
     }
 
     /// Sends as many checks as may be open.
@@ -236,10 +268,9 @@ impl Instance {
 
     /// An operator waits no longer for the answers. Whoever has vouched before could count on them, and is asked again.
     pub(crate) fn give_up_checks(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
-        self.record.proof.get_or_insert_default().vouched = false;
         self.withdraw_checks(txn)?;
         self.end_deferrals(txn, None)?;
-        self.lack_proof(txn)
+        self.doubt_again(txn)
     }
 
     /// A step has ended, and no inbox has said so. A partner answers a repeated key with its old result, even after the undo.

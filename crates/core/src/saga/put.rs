@@ -10,8 +10,8 @@ use crate::saga::events::draining;
 use crate::state::Txn;
 use crate::{keys, limits};
 
-/// Stores a definition. If it differs from the newest version, it becomes the next one. Sagas that have started keep the
-/// version with which they began, and its queue of events.
+/// Stores a definition. If it differs from the newest version, it becomes the next one. Sagas that have started keep their
+/// version until they are [migrated](crate::command::MigrateSaga), and its queue of events until they end.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct PutSaga {
     /// The namespace.

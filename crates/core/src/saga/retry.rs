@@ -49,8 +49,14 @@ pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &RetryStep) -> Result<
     let refused = || Error::from(Rejection::SagaStepNotWaiting(saga.reference(&part.step)));
     let has_items = saga.step(at.step)?.kind() == StepKind::Each;
     let open = saga.record.open(at).or(saga.record.check(at));
-    let Some(open) = open.copied().filter(|_| !has_items) else { return Err(refused()) };
+    let Some(open) = open.copied().filter(|open| !has_items || open.asks_again) else { return Err(refused()) };
     match open.message.map(|place| message::look(txn, &place)).transpose()? {
+        None if open.asks_again => {
+            saga.note(txn, SagaEventKind::Retried, Some(at), Why::reason(&part.reason));
+            saga.close(txn, at)?;
+            saga.forget_failure(txn, at)?;
+            saga.advance(txn)?;
+        }
         None if open.stuck => {
             saga.note(txn, SagaEventKind::Retried, Some(at), Why::reason(&part.reason));
             saga.close(txn, at)?;

@@ -34,7 +34,9 @@ pub(crate) fn saga(txn: &mut Txn<'_>, key: &SagaKey, with_payloads: bool) -> Res
     for event in &saga.record.events {
         info.events.push(show_event(&saga, event)?);
     }
+    info.search_gaps.clone_from(&saga.record.search_gaps);
     if with_payloads && saga.record.input != 0 {
+        info.payload_search_keys.clone_from(&saga.record.payload_keys);
         let input = message::input(txn, saga.number, &saga.record)?;
         (info.input, info.headers) = (Some(input.body), input.headers);
     }
@@ -53,6 +55,8 @@ pub(crate) fn summary(txn: &mut Txn<'_>, saga: &Instance) -> Result<SagaInfo, Fa
         phase_since: Timestamp(record.phase_since_ms),
         deadline: Some(record.deadline_ms).filter(|deadline| *deadline != 0).map(Timestamp),
         search_keys: record.search_keys.clone(),
+        payload_search_keys: Vec::new(),
+        search_gaps: Vec::new(),
         stuck: u32::try_from(record.open.iter().filter(|open| open.stuck).count()).unwrap_or(u32::MAX),
         given_up: record
             .eaches
@@ -92,7 +96,7 @@ fn show_event(saga: &Instance, event: &EventRecord) -> Result<SagaEvent, Fault> 
     Ok(SagaEvent {
         at: Timestamp(event.at_ms),
         kind: SagaEventKind::try_from(event.kind).map_err(newer)?,
-        step: event.at().map(|at| saga.name(at)).transpose()?.unwrap_or_default(),
+        step: event.at().map(|at| saga.name(at)).transpose()?.unwrap_or_else(|| event.removed_step.clone()),
         code: event.code.clone(),
         text: event.text.clone(),
     })

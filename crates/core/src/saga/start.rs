@@ -127,6 +127,7 @@ pub(crate) fn run(
     saga.put_input(txn, &part.input);
     saga.record.content_type.clone_from(&part.content_type);
     saga.record.search_keys.clone_from(&part.search_keys);
+    saga.index_input(txn)?;
     saga.record.priority = part.priority;
     if !part.headers.is_empty() {
         let headers = part.headers_alone();

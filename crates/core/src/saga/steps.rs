@@ -61,6 +61,12 @@ impl Steps {
     }
 }
 
+impl FromIterator<u32> for Steps {
+    fn from_iter<I: IntoIterator<Item = u32>>(steps: I) -> Self {
+        steps.into_iter().fold(Self::NONE, |all, step| all | Self::of(step))
+    }
+}
+
 impl BitOr for Steps {
     type Output = Self;
 

@@ -27,6 +27,9 @@ pub(crate) struct EventRecord {
     /// The item, if it is about an inner step.
     #[prost(message, optional, tag = "6")]
     pub item: Option<Item>,
+    /// In place of `step`: the name of a step that a migration has removed.
+    #[prost(string, tag = "7")]
+    pub removed_step: String,
 }
 
 impl EventRecord {
@@ -81,6 +84,7 @@ impl Instance {
             item: at.and_then(|at| at.item),
             code: why.code.to_owned(),
             text: why.text.to_owned(),
+            removed_step: String::new(),
         });
     }
 }

@@ -190,6 +190,7 @@ pub(crate) fn has_effect(answered: &Answered) -> bool {
                 || committed.rescheduled.iter().any(|r| matches!(r.outcome, Some(RescheduleOutcome::Rescheduled(_))))
                 || committed.published.iter().any(|r| matches!(r.outcome, Some(PublishOutcome::Published(_))))
         }
+        Answered::SagasMigrated(migrated) => migrated.has_moved_any(),
         Answered::Received(received) => !received.handles.is_empty() || !received.taken.is_empty(),
         Answered::Expired(_)
         | Answered::Ticked(_)

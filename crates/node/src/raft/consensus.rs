@@ -390,6 +390,7 @@ fn mismatch(expected: &'static str, answer: &Answer) -> Fault {
         Answer::Topics(_) => "topics",
         Answer::Events(_) => "kept events",
         Answer::ReplayCount(_) => "the count of a replay",
+        Answer::Migration(_) => "the dry run of a migration",
         Answer::Schedules(_) => "schedules",
         Answer::Dependencies(_) => "dependencies",
         Answer::Limits(_) => "limits of a queue",

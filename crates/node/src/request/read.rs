@@ -73,6 +73,7 @@ fn is_small(query: &Query) -> bool {
         | Query::Keys { .. }
         | Query::Events { .. }
         | Query::CountReplay(_)
+        | Query::Migration { .. }
         | Query::Redrives { .. }
         | Query::CountRedrive { .. }
         | Query::AuditRecords { .. } => false,

@@ -54,7 +54,7 @@ SingletonService/ListSingletons singletons {}
 TopicService/ListTopics topics {}
 "#;
 
-async fn ask(server: &Server, token: &str, method: &str, body: &str, status: u16) -> Value {
+pub(crate) async fn ask(server: &Server, token: &str, method: &str, body: &str, status: u16) -> Value {
     let head = format!(
         "authorization: Bearer {token}\r\ncontent-type: application/json\r\ncontent-length: {}\r\n",
         body.len()

@@ -22,6 +22,7 @@ mod keys;
 mod kubemq;
 mod lifecycle;
 mod lists;
+mod migrations;
 mod namespaces;
 mod produce;
 mod progress;

@@ -18,7 +18,7 @@ pub(crate) fn definition(wire: Option<v1::SagaDefinition>) -> Result<SagaDefinit
     let Some(wire) = wire else {
         return Err(FieldError::new(FIELD, "expected a definition, but there is none").into());
     };
-    let v1::SagaDefinition { name, steps, deadline, cancelled, review, retention, events } = wire;
+    let v1::SagaDefinition { name, steps, deadline, cancelled, review, retention, events, search } = wire;
     let Some(deadline) = deadline else {
         let reason = "expected how long a saga may take, but there is no deadline; add one, such as 15m";
         return Err(FieldError::new(format!("{FIELD}.deadline"), reason).into());
@@ -31,6 +31,7 @@ pub(crate) fn definition(wire: Option<v1::SagaDefinition>) -> Result<SagaDefinit
         review: review.map(self::review).transpose()?,
         retention_ms: retention.map(|wire| time(&format!("{FIELD}.retention"), &wire)).transpose()?,
         events: events.map(|v1::SagaEvents { queue, start, cancel }| SagaEvents { queue, start, cancel }),
+        search,
     };
     definition.check().map_err(refusal)?;
     Ok(definition)
@@ -163,7 +164,7 @@ pub(crate) fn definition_info(info: SagaDefinitionInfo) -> v1::SagaDefinitionInf
 }
 
 fn definition_to_wire(definition: SagaDefinition) -> v1::SagaDefinition {
-    let SagaDefinition { name, steps, deadline_ms, cancelled, review, retention_ms, events } = definition;
+    let SagaDefinition { name, steps, deadline_ms, cancelled, review, retention_ms, events, search } = definition;
     let review = review.map(|SagaReview { status, owner, queue, after_ms }| v1::SagaReview {
         status,
         owner,
@@ -177,6 +178,7 @@ fn definition_to_wire(definition: SagaDefinition) -> v1::SagaDefinition {
         cancelled: cancelled.map(|SagaEnd { status, publish }| v1::SagaEnd { status, publish }),
         review,
         retention: retention_ms.map(duration_of_ms),
+        search,
         events: events.map(|SagaEvents { queue, start, cancel }| v1::SagaEvents { queue, start, cancel }),
     }
 }
@@ -278,6 +280,7 @@ mod tests {
                 after: seconds(3_600),
             }),
             retention: seconds(86_400),
+            search: vec!["input.customer".into()],
             events: None,
         }
     }

@@ -2,7 +2,7 @@
 
 use ticketrail_core::query::{
     Clock, HaltCause, SagaEvent, SagaEventKind, SagaFailure, SagaFilter, SagaInfo, SagaItem, SagaItems,
-    SagaPastAttempts, SagaPhase, SagaStepAttempts, SagaStepInfo, SagaStepLease, SagaStepState,
+    SagaPastAttempts, SagaPhase, SagaSearchGap, SagaStepAttempts, SagaStepInfo, SagaStepLease, SagaStepState,
 };
 use ticketrail_core::{Timestamp, limits};
 use ticketrail_proto::v1;
@@ -70,6 +70,8 @@ pub(crate) fn saga(info: SagaInfo) -> v1::Saga {
         phase_since,
         deadline,
         search_keys,
+        payload_search_keys,
+        search_gaps,
         // Each step says it.
         stuck: _,
         given_up,
@@ -98,6 +100,11 @@ pub(crate) fn saga(info: SagaInfo) -> v1::Saga {
         phase_since: Some(timestamp_of_ms(phase_since.0)),
         deadline: deadline.map(|at| timestamp_of_ms(at.0)),
         search_keys,
+        payload_search_keys,
+        search_gaps: search_gaps
+            .into_iter()
+            .map(|SagaSearchGap { path, reason }| v1::SagaSearchGap { path, reason })
+            .collect(),
         steps: steps.into_iter().map(step).collect(),
         events: events.into_iter().map(event).collect(),
         events_dropped,
@@ -225,6 +232,7 @@ fn event_type(kind: SagaEventKind) -> &'static str {
         SagaEventKind::StepUnknown => "step_unknown",
         SagaEventKind::StepEarly => "step_early",
         SagaEventKind::StepSkipped => "step_skipped",
+        SagaEventKind::Migrated => "migrated",
         SagaEventKind::UndoStarted => "undo_started",
         SagaEventKind::Undone => "undone",
         SagaEventKind::Stuck => "stuck",

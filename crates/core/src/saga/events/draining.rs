@@ -1,5 +1,5 @@
-//! A saga keeps its version, and so its queue of events. A queue that the newest version no longer names *drains*: it goes on
-//! feeding the definition until the sagas that had started by then have ended.
+//! A saga keeps its queue of events. A queue that the newest version no longer names *drains*: it goes on feeding the definition
+//! until the sagas that had started by then have ended. That includes migrated ones, whose events may still be on their way.
 
 use crate::fault::Error;
 use crate::feature::Feature;
@@ -20,7 +20,7 @@ pub(crate) struct DrainingQueue {
     /// The last version that named it.
     #[prost(uint32, tag = "2")]
     pub last_version: u32,
-    /// Unfinished sagas of that version and of older ones; never 0.
+    /// Unfinished sagas that have had that version or an older one; never 0.
     #[prost(uint64, tag = "3")]
     pub unfinished: u64,
 }
@@ -73,7 +73,14 @@ fn check(record: &DefinitionRecord, next: &SagaDefinition) -> Result<(), Error> 
     Ok(())
 }
 
-/// Counts the end of a saga of this version. Returns the names of the queues that have drained with it, to be unbound.
+/// Counts a saga that moves to the version `to`. `oldest` is the oldest version that it has had.
+pub(crate) fn count_move(record: &mut DefinitionRecord, oldest: u32, to: u32) {
+    for queue in record.draining.iter_mut().filter(|queue| (to..oldest).contains(&queue.last_version)) {
+        queue.unfinished = queue.unfinished.saturating_add(1);
+    }
+}
+
+/// Counts the end of a saga whose oldest version was this one. Returns the names of the queues that have drained with it, to be unbound.
 pub(crate) fn count_end(record: &mut DefinitionRecord, version: u32) -> Vec<String> {
     for queue in record.draining.iter_mut().filter(|queue| version <= queue.last_version) {
         queue.unfinished = queue.unfinished.saturating_sub(1);

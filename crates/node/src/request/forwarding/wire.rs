@@ -256,7 +256,17 @@ fn to_delivery(message: pb::PolledMessage) -> Result<Delivery, String> {
 }
 
 fn of_saga(delivery: SagaDelivery) -> pb::SagaStep {
-    let SagaDelivery { message, outputs, started_at, repeats_since, repeats_until, input_checksum, check } = delivery;
+    let SagaDelivery {
+        message,
+        outputs,
+        started_at,
+        repeats_since,
+        repeats_until,
+        input_checksum,
+        check,
+        new_undo,
+        step_unknown,
+    } = delivery;
     let SagaMessage { saga, step, undo } = message;
     let outputs = outputs.into_iter().map(|SagaOutput { step, output }| pb::SagaOutput { step, output });
     // A shadow has no messages.
@@ -275,6 +285,8 @@ fn of_saga(delivery: SagaDelivery) -> pb::SagaStep {
         repeats_until_ms,
         input_checksum,
         check,
+        new_undo,
+        step_unknown,
     }
 }
 
@@ -291,6 +303,8 @@ fn to_saga(work: pb::SagaStep) -> SagaDelivery {
         repeats_until_ms,
         input_checksum,
         check,
+        new_undo,
+        step_unknown,
     } = work;
     let outputs = outputs.into_iter().map(|pb::SagaOutput { step, output }| SagaOutput { step, output });
     let saga = SagaKey { namespace, definition, id, shadow: false };
@@ -304,6 +318,8 @@ fn to_saga(work: pb::SagaStep) -> SagaDelivery {
         repeats_until,
         input_checksum,
         check,
+        new_undo,
+        step_unknown,
     }
 }
 
@@ -390,6 +406,8 @@ mod tests {
             repeats_until,
             input_checksum: 7,
             check: true,
+            new_undo: true,
+            step_unknown: false,
         };
         let sent = Delivery { saga: Some(step), ..delivery(None) };
         assert_eq!(to_delivery(of_delivery(sent.clone())), Ok(sent));

@@ -1,0 +1,238 @@
+//! `MigrateSaga`: moves unfinished sagas to another version of their definition (ADR 0078).
+//!
+//! A saga moves only if that version could have reached its state by itself. All checks come first and only read: [`check`] looks at
+//! the steps that have begun, and [`branches`] at the conditions. Then [`renumber`] and [`rows`] change the numbers of its steps, and
+//! [`follow`] and [`undos`] do what the target would have done by now.
+
+mod branches;
+mod check;
+mod follow;
+mod progress;
+pub(crate) mod record;
+pub(crate) mod renumber;
+pub(crate) mod result;
+pub(crate) mod rows;
+mod undos;
+
+use prost::Message as _;
+
+use self::branches::Branches;
+use self::progress::Progress;
+use self::renumber::Numbers;
+use self::result::{MigrationOutcome, Refusal, SagaMigration, SagasMigrated, Stop};
+use self::rows::Rows;
+use crate::fault::{Error, Fault};
+use crate::limits;
+use crate::query::{SagaEventKind, SagaPhase};
+use crate::queue::enqueue;
+use crate::refs::{SagaKey, SagaName};
+use crate::rejection::invalid;
+use crate::reply::Answered;
+use crate::saga::complete::check_reason;
+use crate::saga::definition::SagaStep;
+use crate::saga::definitions::{self, Plan};
+use crate::saga::instance::Instance;
+use crate::saga::show;
+use crate::saga::steps::Steps;
+use crate::saga::timeline::Why;
+use crate::state::Txn;
+
+/// Moves sagas to another version. Each moves whole, or stays unchanged. It stops after a share of the entry, but answers for at least
+/// one saga.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct MigrateSaga {
+    /// The definition.
+    #[prost(message, optional, tag = "1")]
+    pub saga: Option<SagaName>,
+    /// The target version, which must be stored.
+    #[prost(uint32, tag = "2")]
+    pub version: u32,
+    /// The ids of the sagas, 1 to [`limits::MIGRATION_SAGAS`].
+    #[prost(string, repeated, tag = "3")]
+    pub ids: Vec<String>,
+    /// Whether they are shadows.
+    #[prost(bool, tag = "4")]
+    pub shadow: bool,
+    /// Why, for the timelines; at most 512 bytes.
+    #[prost(string, tag = "5")]
+    pub reason: String,
+    /// Who asks, for the timelines; at most 512 bytes. Empty: the server has no access file.
+    #[prost(string, tag = "6")]
+    pub identity: String,
+}
+
+/// Carries out a `MigrateSaga`.
+pub(crate) fn run(txn: &mut Txn<'_>, command: &MigrateSaga) -> Result<Answered, Error> {
+    batch(txn, command, |_, _, _| Ok(SagaMigration::default())).map(Answered::SagasMigrated)
+}
+
+/// Carries it out in a transaction that is never finished, and also reports the undos that ended sagas have missed.
+pub(crate) fn dry_run(txn: &mut Txn<'_>, command: &MigrateSaga, with_payloads: bool) -> Result<SagasMigrated, Error> {
+    txn.savepoint();
+    batch(txn, command, |txn, saga, target| undos::missed(txn, saga, target, with_payloads))
+}
+
+/// `of_ended` gives the details of a saga that has ended.
+fn batch(
+    txn: &mut Txn<'_>,
+    command: &MigrateSaga,
+    of_ended: impl Fn(&mut Txn<'_>, &Instance, &Plan) -> Result<SagaMigration, Fault>,
+) -> Result<SagasMigrated, Error> {
+    let keys = keys_of(command)?;
+    let target = target_of(txn, command)?;
+    let share = txn.share(limits::MIGRATION_SHARE);
+    let (mut migrated, mut bytes) = (SagasMigrated::default(), 0usize);
+    for key in &keys {
+        if !migrated.results.is_empty() && (txn.has_used(share) || bytes > limits::MIGRATION_ANSWER_BYTES) {
+            break;
+        }
+        let Some(mut saga) = show::find(txn, key)? else {
+            migrated.results.push(SagaMigration::default().with(MigrationOutcome::NotFound));
+            continue;
+        };
+        let (from_version, phase) = (saga.record.version, saga.record.phase);
+        let result = match saga.phase()? {
+            _ if from_version == command.version => SagaMigration::default().with(MigrationOutcome::Duplicate),
+            SagaPhase::Completed | SagaPhase::Compensated => {
+                of_ended(txn, &saga, &target)?.with(MigrationOutcome::Ended)
+            }
+            SagaPhase::Running | SagaPhase::Compensating => match Move::checked(txn, &mut saga, &target) {
+                // It may need most of an entry, so it begins the next request.
+                Ok(checked) if checked.rows.are_many() && migrated.has_moved_any() => break,
+                Ok(checked) => checked.carry_out(txn, saga, command)?,
+                Err(Stop::Refused(refusal)) => refusal.into(),
+                Err(Stop::Fault(fault)) => return Err(fault.into()),
+            },
+        };
+        let phase = if result.phase == 0 { phase } else { result.phase };
+        bytes = bytes.saturating_add(result.encoded_len());
+        migrated.results.push(SagaMigration { from_version, phase, ..result });
+    }
+    Ok(migrated)
+}
+
+fn definition_of(command: &MigrateSaga) -> Result<&SagaName, Error> {
+    let missing = || invalid("definition", "expected the name of a definition, but there is none");
+    Ok(command.saga.as_ref().ok_or_else(missing)?)
+}
+
+/// Checks the request, and returns the keys of its sagas.
+fn keys_of(command: &MigrateSaga) -> Result<Vec<SagaKey>, Error> {
+    let SagaName { namespace, name } = definition_of(command)?;
+    check_reason(&command.reason)?;
+    enqueue::most("identity", limits::NOTE_BYTES, command.identity.len())?;
+    let (count, most) = (command.ids.len(), limits::MIGRATION_SAGAS);
+    if !(1..=most).contains(&count) {
+        return Err(invalid("ids", format!("expected 1 to {most} ids, but got {count}")).into());
+    }
+    let key = |id: &String| {
+        let (namespace, definition) = (namespace.clone(), name.clone());
+        let key = SagaKey { namespace, definition, id: id.clone(), shadow: command.shadow };
+        crate::saga::check::key(&key).map(|()| key).map_err(Error::from)
+    };
+    command.ids.iter().map(key).collect()
+}
+
+fn target_of(txn: &Txn<'_>, command: &MigrateSaga) -> Result<Plan, Error> {
+    let SagaName { namespace, name } = definition_of(command)?;
+    let known = definitions::existing(txn, namespace, name)?;
+    // The entry's plans may still have a version that an earlier request has deleted.
+    let is_stored = known.versions.iter().any(|stored| stored.version == command.version);
+    let plan = if is_stored { definitions::plan(txn, known.number, command.version)? } else { None };
+    plan.ok_or_else(|| {
+        let stored = known.versions.iter().map(|stored| stored.version.to_string()).collect::<Vec<_>>().join(", ");
+        let reason = format!("expected a stored version of {name:?} ({stored}), but got {}", command.version);
+        invalid("version", reason).into()
+    })
+}
+
+/// The two versions of a migration.
+struct Versions {
+    source: Plan,
+    target: Plan,
+    numbers: Numbers,
+}
+
+impl Versions {
+    /// The outer and inner steps that both have, and that differ in this way. The numbers are those of the source.
+    fn changed(&self, differs: impl Fn(&SagaStep, &SagaStep) -> bool) -> Steps {
+        Steps::first(self.source.definition.steps.len()).filter(|step| {
+            let new = self.numbers.step(step).and_then(|number| self.target.definition.step(number));
+            self.source.definition.step(step).zip(new).is_some_and(|(old, new)| differs(old, new))
+        })
+    }
+}
+
+/// The migration of one saga that has passed all checks.
+struct Move {
+    versions: Versions,
+    progress: Progress,
+    branches: Branches,
+    rows: Rows,
+}
+
+impl Move {
+    /// Looks at a saga, and changes nothing.
+    fn checked(txn: &mut Txn<'_>, saga: &mut Instance, target: &Plan) -> Result<Self, Stop> {
+        let numbers = Numbers::between(&saga.definition, &target.definition);
+        let versions = Versions { source: saga.plan(), target: target.clone(), numbers };
+        let progress = Progress::of(txn, saga)?;
+        check::steps(saga, &versions, &progress)?;
+        check::events(txn, saga, target)?;
+        let branches = Branches::of(txn, saga, &versions, &progress)?;
+        undos::check(saga, &versions, &progress)?;
+        let rows = Rows::of(txn, saga, &versions.numbers)?;
+        // Last, because only this refusal is worth another try.
+        follow::check_leases(txn, saga, &versions)?;
+        Ok(Self { versions, progress, branches, rows })
+    }
+
+    fn carry_out(self, txn: &mut Txn<'_>, mut saga: Instance, command: &MigrateSaga) -> Result<SagaMigration, Fault> {
+        let Self { versions, progress, branches, rows } = self;
+        let proves_again = saga.can_still_prove()
+            && (!saga.record.checks().is_empty() || undos::has_changed_checks(&saga, &versions, &progress));
+        let text = timeline_text(saga.record.version, command);
+        saga.withdraw_checks(txn)?;
+        follow::close_halted(txn, &mut saga, &progress)?;
+        record::update(&mut saga, &versions, &progress, &branches);
+        definitions::move_saga(txn, &saga.record, command.version)?;
+        rows.write(txn, &mut saga);
+        renumber::run(txn, &mut saga, &versions.numbers)?;
+        saga.set_version(command.version, versions.target.clone());
+        if progress.is_restored {
+            record::distrust_added(&mut saga, &versions);
+        }
+        saga.note(txn, SagaEventKind::Migrated, None, Why::reason(&text));
+        saga.index_all(txn)?;
+
+        let before = follow::Before::of(&saga);
+        let moved = follow::messages(txn, &mut saga, &versions.source.definition)?;
+        follow::reviews(txn, &mut saga, &versions.source.definition)?;
+        undos::add(txn, &mut saga, &versions, &progress)?;
+        follow::optional_steps(txn, &mut saga, &versions, &branches)?;
+        if proves_again {
+            saga.prove_again(txn)?;
+        }
+        if branches.needs_operator {
+            saga.doubt_again(txn)?;
+        }
+        saga.end_deferrals(txn, None)?;
+        saga.advance(txn)?;
+
+        let result = before.report(&saga, moved);
+        saga.save(txn)?;
+        Ok(result.with(MigrationOutcome::Migrated))
+    }
+}
+
+fn timeline_text(from: u32, MigrateSaga { version, reason, identity, .. }: &MigrateSaga) -> String {
+    let by = if identity.is_empty() { String::new() } else { format!(" by {identity}") };
+    let why = if reason.is_empty() { String::new() } else { format!(": {reason}") };
+    format!("from version {from} to {version}{by}{why}")
+}
+
+impl From<Refusal> for SagaMigration {
+    fn from(Refusal { cause, step, text }: Refusal) -> Self {
+        Self { cause: Some(cause.into()), step, text, ..Self::default() }.with(MigrationOutcome::Refused)
+    }
+}

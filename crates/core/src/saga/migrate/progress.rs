@@ -1,0 +1,85 @@
+//! How far a saga has come, as a migration sees it. All numbers are those of the version that it leaves.
+
+use crate::fault::Fault;
+use crate::query::SagaPhase;
+use crate::saga::at::Item;
+use crate::saga::definition::{SagaStep, StepKind};
+use crate::saga::instance::Instance;
+use crate::saga::marks::Marks;
+use crate::saga::message::{self, Found};
+use crate::saga::repeated_starts;
+use crate::saga::steps::Steps;
+use crate::state::Txn;
+
+/// Reading the row of an item takes about as long as scanning this much JSON.
+const ITEM_COST_BYTES: usize = 1 << 10;
+
+pub(super) struct Progress {
+    /// The outer steps that have begun. One that is deferred, or stuck only because its saga is halted, has not.
+    pub begun: Steps,
+    /// The other outer steps that an earlier cluster may have carried out.
+    pub lost: Steps,
+    /// Whether an earlier cluster may have run the saga further.
+    pub is_restored: bool,
+    /// The outer and inner steps that may have had an effect.
+    pub attempted: Steps,
+    /// The items that have begun.
+    pub items: Vec<(Item, Marks)>,
+}
+
+impl Progress {
+    pub(super) fn of(txn: &mut Txn<'_>, saga: &Instance) -> Result<Self, Fault> {
+        let (record, marks) = (&saga.record, saga.record.marks());
+        let open = record.open.iter().filter(|open| open.item.is_none() && !record.is_halted_at(open.at()));
+        let begun = marks.ended() | Steps(record.early) | open.map(|open| open.step).collect();
+        let is_restored = saga.phase()? == SagaPhase::Running
+            && !record.key.shadow
+            && (record.restored.is_some() || repeated_starts::may_repeat_saga(txn, record));
+        let matters = |step: &SagaStep| step.pivot || matches!(step.kind(), StepKind::Queue | StepKind::Each);
+        let lost =
+            saga.graph.all.without(begun).filter(|step| is_restored && saga.definition.step(step).is_some_and(matters));
+
+        let items = items(txn, saga)?;
+        let mut attempted = marks.effective() | Steps(record.early).without(marks.failed) | lost;
+        items.iter().for_each(|(_, marks)| attempted |= marks.effective());
+        for open in record.open.iter().filter(|open| !open.undo) {
+            let was_leased = match open.message.map(|place| message::look(txn, &place)).transpose()? {
+                Some(Found::Leased(..)) => true,
+                Some(Found::Waiting(found)) => found.state.is_some_and(|state| state.receive_count > state.unseen),
+                Some(Found::Purged { was_leased }) => was_leased,
+                None => false,
+            };
+            if was_leased || is_restored {
+                attempted.insert(open.step);
+            }
+        }
+        if is_restored {
+            let unfinished = saga.graph.all.without(marks.done);
+            unfinished.iter().filter_map(|each| saga.graph.chain(each)).for_each(|chain| attempted |= chain.all);
+        }
+        Ok(Self { begun, lost, is_restored, attempted, items })
+    }
+
+    /// The inner steps that `select` finds in any item.
+    pub(super) fn in_any_item(&self, select: impl Fn(Marks) -> Steps) -> Steps {
+        self.items.iter().fold(Steps::NONE, |all, (_, marks)| all | select(*marks))
+    }
+}
+
+/// The items of a saga that have begun, with their marks.
+pub(super) fn items(txn: &mut Txn<'_>, saga: &Instance) -> Result<Vec<(Item, Marks)>, Fault> {
+    let mut items = Vec::new();
+    for each in &saga.record.eaches {
+        for item in (0..each.count).filter(|index| each.has_begun(*index)).map(|index| Item { each: each.step, index })
+        {
+            let mut marks = saga.marks(txn, Some(item))?;
+            if marks == Marks::default() && saga.is_all_skipped(txn, item)? {
+                let all = saga.graph.chain(each.step).map_or(Steps::NONE, |chain| chain.all);
+                (marks.done, marks.skipped) = (all, all);
+            }
+            items.push((item, marks));
+        }
+    }
+    txn.count_scanned(items.len().saturating_mul(ITEM_COST_BYTES));
+    Ok(items)
+}

@@ -1,0 +1,148 @@
+//! The undos that a saga gains, and those that it has missed if it has ended.
+
+use prost::Message as _;
+
+use super::Versions;
+use super::progress::{self, Progress};
+use super::result::MigrationCause::{Restored, TooLarge};
+use super::result::{MissedUndo, SagaMigration, Stop};
+use crate::fault::Fault;
+use crate::limits;
+use crate::query::{HaltCause, SagaPhase};
+use crate::saga::at::{At, Item};
+use crate::saga::definitions::Plan;
+use crate::saga::instance::{Instance, add as add_to, remove};
+use crate::saga::marks::Marks;
+use crate::saga::steps::Steps;
+use crate::state::Txn;
+
+/// The outer and inner steps that have an undo only in the target.
+fn gained(versions: &Versions) -> Steps {
+    versions.changed(|old, new| old.undo.is_empty() && !new.undo.is_empty())
+}
+
+/// The steps that a running saga has gone on without, although they may have had an effect.
+fn in_doubt(marks: Marks) -> Steps {
+    (marks.done & marks.unknown).without(marks.undone | marks.given_up)
+}
+
+/// Refuses a saga that could not send a gained undo correctly.
+pub(super) fn check(saga: &Instance, versions: &Versions, progress: &Progress) -> Result<(), Stop> {
+    let (gained, marks, phase) = (gained(versions), saga.record.marks(), saga.phase()?);
+    if let Some(proof) = &saga.record.proof {
+        let doubtful = if phase == SagaPhase::Compensating || saga.record.halt_cause() == Some(HaltCause::Undone) {
+            // It has taken the steps that it did not reach for unknown, but only those that had an undo.
+            let is_over = |step| {
+                (marks.ended() & saga.graph.all).has(step)
+                    || saga.graph.each_of(step).is_some_and(|each| marks.done.has(each))
+            };
+            gained.filter(|step| !is_over(step))
+        } else {
+            // The earlier cluster may have completed the saga with such a step.
+            gained & Steps(proof.unsure) & (in_doubt(marks) | progress.in_any_item(in_doubt))
+        };
+        if let Some(step) = doubtful.iter().next() {
+            let name = &saga.step(step)?.name;
+            let text = format!(
+                "step {name} gains an undo, but it is not known how it ended before the restore; ask its worker, and undo it by hand \
+                 if need be"
+            );
+            return Err(Restored.at(name, text));
+        }
+    }
+    for each in saga.record.eaches.iter().filter(|_| phase == SagaPhase::Running) {
+        let needs_place = |(item, marks): &&(Item, Marks)| {
+            item.each == each.step && !each.open.contains(&item.index) && !(in_doubt(*marks) & gained).is_empty()
+        };
+        if progress.items.iter().filter(needs_place).count().saturating_add(each.open.len()) > limits::SAGA_OPEN_ITEMS {
+            let (name, most) = (&saga.step(each.step)?.name, limits::SAGA_OPEN_ITEMS);
+            let text = format!(
+                "the items of step {name} that are in doubt would be undone at once, but at most {most} items can be open; try again \
+                 when the step is done, or undo them by hand"
+            );
+            return Err(TooLarge.at(name, text));
+        }
+    }
+    Ok(())
+}
+
+/// Whether the target would have sent a check to another queue, or for another step.
+pub(super) fn has_changed_checks(saga: &Instance, versions: &Versions, progress: &Progress) -> bool {
+    let succeeded = saga.record.marks().succeeded() | progress.in_any_item(Marks::succeeded);
+    !(versions.changed(|old, new| old.undo != new.undo) & succeeded).is_empty()
+}
+
+/// Lets a renumbered saga send the undos that it has gained, now or when it compensates.
+pub(super) fn add(
+    txn: &mut Txn<'_>,
+    saga: &mut Instance,
+    versions: &Versions,
+    progress: &Progress,
+) -> Result<(), Fault> {
+    let gained = versions.numbers.steps(gained(versions));
+    let is_running = saga.phase()? == SagaPhase::Running;
+    if is_running {
+        (in_doubt(saga.record.marks()) & gained).iter().try_for_each(|step| saga.undo(txn, step.into()))?;
+    } else {
+        let done_early = Steps(saga.record.early).without(Steps(saga.record.failed));
+        add_to(&mut saga.record.done, done_early & gained);
+    }
+    for item in
+        progress.items.iter().filter(|_| !gained.is_empty()).filter_map(|(item, _)| versions.numbers.item(*item))
+    {
+        let marks = saga.marks(txn, Some(item))?;
+        let is_given_up = saga.record.marks().given_up.has(item.each);
+        let Some(each) = saga.record.each_mut(item.each) else { continue };
+        if (marks.effective() & gained).is_empty() || is_given_up {
+            continue;
+        }
+        let at_once = if is_running { in_doubt(marks) & gained } else { Steps::NONE };
+        if !at_once.is_empty() {
+            each.reopen(item.index);
+            at_once.iter().try_for_each(|step| saga.undo(txn, At::inner(step, item)))?;
+        } else if !each.open.contains(&item.index) && !each.awaits_undo(item.index) {
+            each.keep_for_undo(item.index);
+            // It is counted when it has been undone again.
+            each.undone = each.undone.saturating_sub((!is_running && !marks.undone.is_empty()).into());
+            remove(&mut saga.record.undone, Steps::of(item.each));
+        }
+    }
+    Ok(())
+}
+
+/// The undos that the target would have sent for a saga that has ended.
+pub(super) fn missed(
+    txn: &mut Txn<'_>,
+    saga: &Instance,
+    target: &Plan,
+    with_payloads: bool,
+) -> Result<SagaMigration, Fault> {
+    let is_compensated = saga.phase()? == SagaPhase::Compensated;
+    let mut outer = saga.record.marks();
+    outer.done |= Steps(saga.record.early);
+    let items = progress::items(txn, saga)?.into_iter().map(|(item, marks)| (Some(item), marks));
+    let (mut result, mut bytes) = (SagaMigration::default(), 0usize);
+    for (item, marks) in [(None, outer)].into_iter().chain(items) {
+        let owed =
+            if is_compensated { marks.effective().without(marks.undone | marks.given_up) } else { in_doubt(marks) };
+        for at in owed.iter().map(|step| At { step, item }) {
+            let old = saga.step(at.step)?;
+            let new = target.definition.step_named(&old.name).filter(|new| old.undo.is_empty() && !new.undo.is_empty());
+            let Some(new) = new else { continue };
+            if bytes > limits::MIGRATION_ANSWER_BYTES {
+                result.missed_undos_omitted = result.missed_undos_omitted.saturating_add(1);
+                continue;
+            }
+            let output = with_payloads.then(|| saga.output(txn, at)).transpose()?.unwrap_or_default();
+            let undo = MissedUndo {
+                step: saga.name(at)?,
+                queue: new.undo.clone(),
+                unknown: marks.unknown.has(at.step),
+                output,
+            };
+            bytes = bytes.saturating_add(undo.encoded_len());
+            result.missed_undos.push(undo);
+        }
+    }
+    Ok(result)
+}
