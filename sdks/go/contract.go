@@ -24,6 +24,7 @@ const (
 //   - A call whose step is undone, or is being undone, is refused.
 //   - The undo of a step that was never called succeeds, and is recorded, so that a late call is refused.
 //   - The undo of a call that did not end finds out what became of it, or waits until it cannot have an effect any more.
+//   - An undo that a migration has added or moved believes its saga, unless the inbox knows of an effect or of an undo.
 type contract struct {
 	participant *Participant
 	job         *job
@@ -119,11 +120,32 @@ func (c *contract) doubtIfPruned(r *record, now time.Time) {
 	}
 }
 
+// assumedRecord returns what the saga knows of a step whose undo a migration has added or moved, and nil for any other undo.
+func (c *contract) assumedRecord() (*record, error) {
+	saga := c.job.saga
+	if !saga.GetNewUndo() {
+		return nil, nil
+	}
+	if saga.StepUnknown {
+		return &record{state: stateBegun}, nil
+	}
+	result, err := encodeResult(outcome{output: saga.Outputs[saga.Step]})
+	return &record{state: stateDone, result: result}, err
+}
+
 // beginUndo bars all further calls of the step, and reports whether there is something to undo. If not, it returns the outcome
 // for the ack. An error may say that this cannot be known yet.
 func (c *contract) beginUndo(ctx context.Context) (needed bool, _ outcome, _ error) {
 	inbox, timeout, saga := c.participant.inbox, c.participant.settings.timeout, c.job.saga
+	assumed, err := c.assumedRecord()
+	if err != nil {
+		return false, outcome{}, err
+	}
 	undoing, err := c.changeOwn(inbox, func(r *record, now time.Time) {
+		// The step may have used another inbox, so these records are no proof.
+		if assumed != nil && (r.state == stateNew || r.state == stateFailed) {
+			r.state, r.result = assumed.state, assumed.result
+		}
 		c.doubtIfPruned(r, now)
 		r.beginUndo(c.job.task.ReceiveCount, now.Add(saga.GetSkipped().AsDuration()))
 	})
@@ -160,6 +182,12 @@ func (c *contract) beginUndo(ctx context.Context) (needed bool, _ outcome, _ err
 	if ask != nil {
 		stored, err := c.endUndo(inbox, outcome{})
 		return false, stored, err
+	}
+	// Such a handler counts on the inbox to know, and would undo what may never have happened.
+	if saga.GetStepUnknown() && c.participant.inTransaction(c.job.task) {
+		return false, outcome{}, Permanent("NO_RECORD", fmt.Errorf(
+			"expected a record of how %s ended, but it gave no answer and its undo comes from a migration; "+
+				"check whether it took effect, undo that by hand, and complete the undo", saga.Step))
 	}
 	return true, outcome{}, nil
 }

@@ -53,6 +53,28 @@ func TestAnUndoWhoseRecordMayHaveBeenPrunedIsInDoubt(t *testing.T) {
 	same(t, "a younger one", []any{needed, err}, []any{false, nil})
 }
 
+func TestAnUndoFromAMigrationNeedsNoRecord(t *testing.T) {
+	inbox, started := NewMemoryInbox(), time.Now()
+	undo := func() *contract {
+		c := contractOf(inbox, started)
+		c.job.saga.NewUndo, c.job.saga.Outputs = true, map[string][]byte{"pay": []byte("42")}
+		return c
+	}
+	for _, attempt := range []string{"the first attempt", "the second"} {
+		c := undo()
+		needed, _, err := c.beginUndo(t.Context())
+		same(t, attempt, []any{needed, err, c.inDoubt, string(c.ownOutput)}, []any{true, nil, false, "42"})
+	}
+	same(t, "the error", inbox.change("shop|order|pay|do|o-1", (*record).endUndo), nil)
+	needed, _, err := undo().beginUndo(t.Context())
+	same(t, "a repeat", []any{needed, err}, []any{false, nil})
+
+	unknown := contractOf(NewMemoryInbox(), started)
+	unknown.job.saga.NewUndo, unknown.job.saga.StepUnknown = true, true
+	_, _, err = unknown.beginUndo(t.Context())
+	same(t, "a step without an answer", describe(err).code, "CALL_OPEN")
+}
+
 func TestTheResultOfAnUndoIsStoredUpTo16MiB(t *testing.T) {
 	store := func(size int) error {
 		inbox := NewMemoryInbox()

@@ -12,6 +12,7 @@ mod hints;
 mod leases;
 mod limits;
 mod losses;
+mod migrations;
 mod networks;
 mod owners;
 mod participants;
@@ -83,6 +84,9 @@ pub(crate) const ALL: &[Case] = &[
     case("full-queue", errors::full_queue),
     case("undo-during-step", participants::undo_during_step),
     case("undo-in-doubt", participants::undo_in_doubt),
+    case("new-undo-in-doubt", migrations::in_doubt),
+    case("new-undo-in-transaction", migrations::in_transaction),
+    case("new-undo", migrations::done),
     case("death-before-ack", participants::death_before_ack),
     case("undo-before-step", participants::undo_before_step),
     case("undo-after-step", participants::undo_after_step),

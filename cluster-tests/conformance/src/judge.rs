@@ -214,6 +214,10 @@ impl Judge<'_> {
         self.settle(delivery, Verdict::Ack(v1::Ack::default()))
     }
 
+    pub(crate) fn ack_with(&self, delivery: &v1::Delivery, output: &Value) -> anyhow::Result<()> {
+        self.settle(delivery, Verdict::Ack(v1::Ack { output: output.to_string().into() }))
+    }
+
     pub(crate) fn release(&self, delivery: &v1::Delivery) -> anyhow::Result<()> {
         self.settle(delivery, Verdict::Release(v1::Release::default()))
     }
@@ -400,6 +404,21 @@ impl Judge<'_> {
         let request =
             v1::CancelSagaRequest { request_id: request_id(), saga: self.key(saga), force: true, ..Default::default() };
         call!(self, Sagas.cancel_saga, request).map(drop)
+    }
+
+    /// Moves a saga to another version of its definition.
+    pub(crate) fn migrate(&self, (definition, id): SagaId<'_>, version: u32) -> anyhow::Result<()> {
+        let request = v1::MigrateSagaRequest {
+            request_id: request_id(),
+            namespace: self.namespace.clone(),
+            definition: definition.to_owned(),
+            version,
+            ids: vec![id.to_owned()],
+            ..Default::default()
+        };
+        let result = call!(self, Sagas.migrate_saga, request)?.results.pop().context("expected a result")?;
+        ensure!(result.outcome() == v1::SagaMigrationOutcome::Migrated, "expected to move {id}, but got {result:?}");
+        Ok(())
     }
 
     /// Ends the backoff of a step, or of its undo.

@@ -239,6 +239,19 @@ def test_an_undo_whose_record_may_have_been_pruned_is_in_doubt() -> None:
         assert (record.state, record.result) == (state, None)
 
 
+def test_only_a_record_that_is_missing_or_has_failed_gives_way_to_what_the_saga_knows() -> None:
+    now = datetime.now(timezone.utc)
+    for before, known, expected in (
+        (None, b"told", ("undoing", 1, b"told")),
+        (None, None, ("undoing", 1, None)),
+        (_inbox.Record("failed", 4, now), b"told", ("undoing", 5, b"told")),
+        (_inbox.Record("done", 4, now, result=b"held"), b"told", ("undoing", 5, b"held")),
+        (_inbox.Record("undone", 4, now), b"told", ("undone", 5, None)),
+    ):
+        record = _inbox.begin_undo(1, _inbox.or_assumed(known, before, now), now)
+        assert (record.state, record.epoch, record.result) == expected
+
+
 def test_a_connection_that_died_while_idle_is_replaced(inbox, postgres, name):
     kill = f"SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE application_name = '{name}'"
     assert query(f"{postgres} dbname=postgres", kill) == [(True,)]

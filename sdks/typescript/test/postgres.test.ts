@@ -6,7 +6,7 @@ import { Participant, PostgresInbox, type TransactionHandler } from "@ticketrail
 import { TestServer } from "@ticketrail/client/testing";
 import pg from "pg";
 
-import { beginUndo, orPruned } from "../src/saga/record.js";
+import { beginUndo, orAssumed, orPruned, type State } from "../src/saga/record.js";
 import { startPostgres } from "./database.js";
 import { during, QUIET, until } from "./support.js";
 
@@ -122,6 +122,15 @@ it("an inbox forgets old steps, and those that did not end much later", async ()
     ('|marker', 'done', now() - interval '31 days')`);
   assert.equal(await inbox.forget(30 * 86_400_000), 2);
   assert.deepEqual(await column("SELECT key FROM ticketrail_inbox WHERE key LIKE 'old %' ORDER BY key"), ["old b", "old c"]);
+});
+
+it("only a record that is missing or has failed gives way to an assumed state", () => {
+  const result = Uint8Array.of(7);
+  const undo = (state?: State) =>
+    beginUndo(1)(orAssumed(state && { state, epoch: 4, changedAt: 0 }, { name: "done", result }, 0), 0)[1];
+  assert.deepEqual(undo(), { is: "call", epoch: 1, result });
+  assert.deepEqual(undo({ name: "failed" }), { is: "call", epoch: 5, result });
+  assert.deepEqual(undo({ name: "undone" }), { is: "nothing" });
 });
 
 it("an undo without a record is in doubt only if that may have been pruned", () => {

@@ -3,6 +3,7 @@
 //! - A call whose step is undone, or is being undone, is refused.
 //! - The undo of a step that was never called succeeds, and is recorded, so that a late call is refused.
 //! - The undo of a call that did not end finds out what became of it, or waits until it cannot have an effect any more.
+//! - An undo that a migration has added or moved believes its saga, unless the inbox knows of an effect or of an undo.
 
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant, SystemTime};
@@ -89,10 +90,13 @@ pub(super) async fn begin_undo(
     timeout: Duration,
     mut call: Call,
     ask: Option<Ask>,
+    in_transaction: bool,
 ) -> Result<ControlFlow<Output, Call>, TaskError> {
     let (receive_count, times) = (call.task.receive_count, call.context.saga_times());
+    let assumed = assumed_state(&call)?;
     let begin = move |record, now: SystemTime| {
-        inbox::begin_undo(inbox::or_pruned(record, times.started_at, now), receive_count, now + times.skipped)
+        let record = inbox::or_pruned(inbox::or_assumed(record, assumed, now), times.started_at, now);
+        inbox::begin_undo(record, receive_count, now + times.skipped)
     };
     let (epoch, refused_for) = match owner::change_own(inbox, &mut call, begin).await? {
         ToUndo::Nothing => return first_result(inbox, &call, Output::default()).await.map(ControlFlow::Break),
@@ -117,8 +121,30 @@ pub(super) async fn begin_undo(
             delay: Some(left.max(LEAST)),
         }),
         Some(false) => end_undo(inbox, &call, Output::default()).await.map(ControlFlow::Break),
+        // Such a handler counts on the inbox to know, and would undo what may never have happened.
+        None if in_transaction && times.step_unknown => {
+            let text = format!(
+                "expected a record of how {} ended, but it gave no answer and its undo comes from a migration; \
+                 check whether it took effect, undo that by hand, and complete the undo",
+                call.step
+            );
+            Err(TaskError::permanent("NO_RECORD", text))
+        }
         None => Ok(ControlFlow::Continue(call)),
     }
+}
+
+/// What the saga knows of a step whose undo a migration has added or moved. `None`: it is any other undo.
+fn assumed_state(call: &Call) -> Result<Option<State>, TaskError> {
+    let times = call.context.saga_times();
+    if !times.new_undo {
+        return Ok(None);
+    }
+    if times.step_unknown {
+        return Ok(Some(State::Begun { repeated: true }));
+    }
+    let bytes = call.output_bytes(&call.step).cloned().unwrap_or_default();
+    Ok(Some(State::Done { result: encode(Output { bytes, commit: None }, RESULT)? }))
 }
 
 /// Whether there is still something to undo.

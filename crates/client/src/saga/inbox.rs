@@ -20,7 +20,9 @@ pub use self::file::{FileInbox, FileInboxBuilder};
 pub use self::memory::MemoryInbox;
 #[cfg(feature = "postgres")]
 pub(super) use self::record::is_undoing;
-pub(super) use self::record::{Begun, ToUndo, begin, begin_undo, check, end_undo, fail, or_pruned, succeed};
+pub(super) use self::record::{
+    Begun, ToUndo, begin, begin_undo, check, end_undo, fail, or_assumed, or_pruned, succeed,
+};
 pub use self::record::{Record, State};
 
 /// Keeps a [`Record`] for each step of each saga. Under further keys, it keeps which saga a step belongs to, and the result of its undo.

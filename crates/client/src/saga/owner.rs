@@ -17,7 +17,7 @@ const SKEW_MS: u64 = 3_600_000;
 const REUSED: &str = "expected the input of the earlier saga with this id, which this one may repeat, but it has another; \
                       if it is a new saga, start it with another id";
 
-/// What a delivery says about the start of its saga. A server before 0.4.0 says nothing.
+/// What a delivery says about the past of its saga. A server before 0.4.0 says nothing.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct SagaTimes {
     pub(super) started_at: Option<SystemTime>,
@@ -26,6 +26,10 @@ pub(crate) struct SagaTimes {
     input_checksum: u64,
     /// How much time a node for tests has skipped.
     pub(super) skipped: Duration,
+    /// A migration has added this undo, or moved it here. Its step may have used another inbox, or none.
+    pub(super) new_undo: bool,
+    /// With `new_undo`: the step ended without an answer. Otherwise it is done.
+    pub(super) step_unknown: bool,
 }
 
 impl SagaTimes {
@@ -36,6 +40,8 @@ impl SagaTimes {
             repeats_until: delivery.repeats_until.map(|at| wire::some_time(Some(at))),
             input_checksum: delivery.input_checksum.into(),
             skipped: delivery.skipped.and_then(wire::duration).unwrap_or_default(),
+            new_undo: delivery.new_undo,
+            step_unknown: delivery.step_unknown,
         }
     }
 }
@@ -89,7 +95,7 @@ fn millis(time: SystemTime) -> u64 {
 pub(super) async fn change_own<T, F>(inbox: &impl Inbox, call: &mut Call, change: F) -> Result<T, TaskError>
 where
     T: Send + 'static,
-    F: FnOnce(Option<Record>, SystemTime) -> (Record, T) + Copy + Send + 'static,
+    F: FnOnce(Option<Record>, SystemTime) -> (Record, T) + Clone + Send + 'static,
 {
     let times = call.context.saga_times();
     let Some(started) = times.started_at.map(millis) else {
@@ -119,6 +125,7 @@ where
         // A record that is older than its owner record, and than the saga itself, is that of an earlier saga. One that has
         // failed is as good as none, and older workers must find this saga's record there.
         let earliest = owner.created.min(repeats_since.unwrap_or(started).saturating_sub(SKEW_MS));
+        let change = change.clone();
         let unless_taken = move |record: Option<Record>, now| match record {
             Some(record) if record.state != State::Failed && millis(record.changed_at) < earliest => (record, None),
             record => {

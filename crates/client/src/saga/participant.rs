@@ -41,7 +41,8 @@ const JOB_TIMEOUTS: u32 = 3;
 /// and no handler or hook runs.
 ///
 /// An undo undoes what this participant did. If an operator [completes](super::Saga::complete) a step that no worker carried out,
-/// there is nothing to undo here.
+/// there is nothing to undo here. The exception is an undo that a migration has added or moved: its step may have used another
+/// inbox, so it runs without a record too.
 ///
 /// **A permanent failure** of a step says that this attempt had no effect, and no later one can have one. So after an effect, or
 /// in doubt, return [`TaskError::retry`]: once the attempts are used up, the step is undone. If the other side vouches for the
@@ -114,9 +115,13 @@ impl<I> Clone for Shared<I> {
 
 impl<I: Inbox> Shared<I> {
     /// Bars all further calls of a step, and finds out whether there is something to undo.
-    pub(super) async fn begin_undo(&self, call: Call) -> Result<ControlFlow<Output, Call>, TaskError> {
+    pub(super) async fn begin_undo(
+        &self,
+        call: Call,
+        in_transaction: bool,
+    ) -> Result<ControlFlow<Output, Call>, TaskError> {
         let ask = self.asks.get(&call.task.message.queue).cloned();
-        contract::begin_undo(&*self.inbox, self.timeout, call, ask).await
+        contract::begin_undo(&*self.inbox, self.timeout, call, ask, in_transaction).await
     }
 }
 
@@ -191,7 +196,7 @@ impl<I: Inbox> Participant<I> {
         self.handle(queue.into(), true, move |call, shared| {
             let handler = Arc::clone(&handler);
             Box::pin(async move {
-                let call = match shared.begin_undo(call).await? {
+                let call = match shared.begin_undo(call, false).await? {
                     ControlFlow::Continue(call) => call,
                     ControlFlow::Break(output) => return Ok(output),
                 };

@@ -243,6 +243,26 @@ async fn a_no_counts_only_when_the_call_cannot_take_effect_any_more() {
     working.end().await;
 }
 
+#[tokio::test]
+async fn an_undo_from_a_migration_runs_once_without_a_record() {
+    let (server, gateway) = (Server::start(LEASE).await, Gateway::default());
+    let folder = tempfile::tempdir().expect("a folder");
+    let inbox = FileInbox::open(folder.path().join("inbox")).expect("an inbox");
+    let working = Working::start(&server, &gateway, inbox, false);
+    gateway.hold("default|order|pay|do|o-1", 42);
+    let outputs = BTreeMap::from([("pay".to_owned(), "42".into())]);
+    let done = v1::SagaDelivery { new_undo: true, outputs, ..payment("o-1", true) };
+    let unknown = v1::SagaDelivery { new_undo: true, step_unknown: true, ..payment("o-2", true) };
+    for undo in [done.clone(), done, unknown.clone(), unknown] {
+        assert_eq!(ended(&server, server.put_saga("void", "42", undo)).await, State::Acked);
+    }
+    let late = server.put_saga("pay", "42", payment("o-1", false));
+    assert_eq!(ended(&server, late).await, State::Dead("STEP_UNDONE".to_owned()));
+    assert_eq!(gateway.asked(), ["void o-1", "void perhaps o-2"]);
+    assert_eq!(gateway.held(), 0);
+    working.end().await;
+}
+
 /// Undoes a call that began, and did not end.
 pub(crate) async fn waits_until_the_time_out_is_over(inbox: impl Inbox) {
     let (server, gateway) = (Server::start(LEASE).await, Gateway::default());

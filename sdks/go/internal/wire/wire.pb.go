@@ -7423,6 +7423,8 @@ type SagaDelivery struct {
 	RepeatsUntil   *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=repeats_until,json=repeatsUntil,proto3" json:"repeats_until,omitempty"`
 	InputChecksum  uint32                 `protobuf:"fixed32,10,opt,name=input_checksum,json=inputChecksum,proto3" json:"input_checksum,omitempty"`
 	Check          bool                   `protobuf:"varint,11,opt,name=check,proto3" json:"check,omitempty"`
+	NewUndo        bool                   `protobuf:"varint,12,opt,name=new_undo,json=newUndo,proto3" json:"new_undo,omitempty"`
+	StepUnknown    bool                   `protobuf:"varint,13,opt,name=step_unknown,json=stepUnknown,proto3" json:"step_unknown,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -7530,6 +7532,20 @@ func (x *SagaDelivery) GetInputChecksum() uint32 {
 func (x *SagaDelivery) GetCheck() bool {
 	if x != nil {
 		return x.Check
+	}
+	return false
+}
+
+func (x *SagaDelivery) GetNewUndo() bool {
+	if x != nil {
+		return x.NewUndo
+	}
+	return false
+}
+
+func (x *SagaDelivery) GetStepUnknown() bool {
+	if x != nil {
+		return x.StepUnknown
 	}
 	return false
 }
@@ -9135,33 +9151,35 @@ func (x *GetSagaResponse) GetNextItem() uint32 {
 }
 
 type Saga struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           *SagaKey               `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	Version       uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
-	Phase         SagaPhase              `protobuf:"varint,3,opt,name=phase,proto3,enum=ticketrail.gosdk.wire.SagaPhase" json:"phase,omitempty"`
-	Status        string                 `protobuf:"bytes,4,opt,name=status,proto3" json:"status,omitempty"`
-	StartedAt     *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
-	PhaseSince    *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=phase_since,json=phaseSince,proto3" json:"phase_since,omitempty"`
-	Deadline      *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	SearchKeys    []string               `protobuf:"bytes,8,rep,name=search_keys,json=searchKeys,proto3" json:"search_keys,omitempty"`
-	Shadow        bool                   `protobuf:"varint,9,opt,name=shadow,proto3" json:"shadow,omitempty"`
-	Steps         []*SagaStepStatus      `protobuf:"bytes,10,rep,name=steps,proto3" json:"steps,omitempty"`
-	Events        []*SagaEvent           `protobuf:"bytes,11,rep,name=events,proto3" json:"events,omitempty"`
-	EventsDropped uint64                 `protobuf:"varint,12,opt,name=events_dropped,json=eventsDropped,proto3" json:"events_dropped,omitempty"`
-	Input         []byte                 `protobuf:"bytes,13,opt,name=input,proto3" json:"input,omitempty"`
-	ContentType   string                 `protobuf:"bytes,14,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
-	InputBytes    uint64                 `protobuf:"varint,15,opt,name=input_bytes,json=inputBytes,proto3" json:"input_bytes,omitempty"`
-	Owner         string                 `protobuf:"bytes,16,opt,name=owner,proto3" json:"owner,omitempty"`
-	GivenUp       uint32                 `protobuf:"varint,17,opt,name=given_up,json=givenUp,proto3" json:"given_up,omitempty"`
-	Priority      *uint32                `protobuf:"varint,18,opt,name=priority,proto3,oneof" json:"priority,omitempty"`
-	Headers       map[string]string      `protobuf:"bytes,19,rep,name=headers,proto3" json:"headers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Failing       bool                   `protobuf:"varint,20,opt,name=failing,proto3" json:"failing,omitempty"`
-	Current       []*SagaStepStatus      `protobuf:"bytes,21,rep,name=current,proto3" json:"current,omitempty"`
-	Failure       *SagaFailure           `protobuf:"bytes,22,opt,name=failure,proto3" json:"failure,omitempty"`
-	Marked        bool                   `protobuf:"varint,23,opt,name=marked,proto3" json:"marked,omitempty"`
-	HaltedBy      string                 `protobuf:"bytes,24,opt,name=halted_by,json=haltedBy,proto3" json:"halted_by,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Key               *SagaKey               `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Version           uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Phase             SagaPhase              `protobuf:"varint,3,opt,name=phase,proto3,enum=ticketrail.gosdk.wire.SagaPhase" json:"phase,omitempty"`
+	Status            string                 `protobuf:"bytes,4,opt,name=status,proto3" json:"status,omitempty"`
+	StartedAt         *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=started_at,json=startedAt,proto3" json:"started_at,omitempty"`
+	PhaseSince        *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=phase_since,json=phaseSince,proto3" json:"phase_since,omitempty"`
+	Deadline          *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	SearchKeys        []string               `protobuf:"bytes,8,rep,name=search_keys,json=searchKeys,proto3" json:"search_keys,omitempty"`
+	Shadow            bool                   `protobuf:"varint,9,opt,name=shadow,proto3" json:"shadow,omitempty"`
+	Steps             []*SagaStepStatus      `protobuf:"bytes,10,rep,name=steps,proto3" json:"steps,omitempty"`
+	Events            []*SagaEvent           `protobuf:"bytes,11,rep,name=events,proto3" json:"events,omitempty"`
+	EventsDropped     uint64                 `protobuf:"varint,12,opt,name=events_dropped,json=eventsDropped,proto3" json:"events_dropped,omitempty"`
+	Input             []byte                 `protobuf:"bytes,13,opt,name=input,proto3" json:"input,omitempty"`
+	ContentType       string                 `protobuf:"bytes,14,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	InputBytes        uint64                 `protobuf:"varint,15,opt,name=input_bytes,json=inputBytes,proto3" json:"input_bytes,omitempty"`
+	Owner             string                 `protobuf:"bytes,16,opt,name=owner,proto3" json:"owner,omitempty"`
+	GivenUp           uint32                 `protobuf:"varint,17,opt,name=given_up,json=givenUp,proto3" json:"given_up,omitempty"`
+	Priority          *uint32                `protobuf:"varint,18,opt,name=priority,proto3,oneof" json:"priority,omitempty"`
+	Headers           map[string]string      `protobuf:"bytes,19,rep,name=headers,proto3" json:"headers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Failing           bool                   `protobuf:"varint,20,opt,name=failing,proto3" json:"failing,omitempty"`
+	Current           []*SagaStepStatus      `protobuf:"bytes,21,rep,name=current,proto3" json:"current,omitempty"`
+	Failure           *SagaFailure           `protobuf:"bytes,22,opt,name=failure,proto3" json:"failure,omitempty"`
+	Marked            bool                   `protobuf:"varint,23,opt,name=marked,proto3" json:"marked,omitempty"`
+	HaltedBy          string                 `protobuf:"bytes,24,opt,name=halted_by,json=haltedBy,proto3" json:"halted_by,omitempty"`
+	PayloadSearchKeys []string               `protobuf:"bytes,25,rep,name=payload_search_keys,json=payloadSearchKeys,proto3" json:"payload_search_keys,omitempty"`
+	SearchGaps        []*SagaSearchGap       `protobuf:"bytes,26,rep,name=search_gaps,json=searchGaps,proto3" json:"search_gaps,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Saga) Reset() {
@@ -9360,6 +9378,20 @@ func (x *Saga) GetHaltedBy() string {
 		return x.HaltedBy
 	}
 	return ""
+}
+
+func (x *Saga) GetPayloadSearchKeys() []string {
+	if x != nil {
+		return x.PayloadSearchKeys
+	}
+	return nil
+}
+
+func (x *Saga) GetSearchGaps() []*SagaSearchGap {
+	if x != nil {
+		return x.SearchGaps
+	}
+	return nil
 }
 
 type SagaStepStatus struct {
@@ -9862,6 +9894,58 @@ func (x *SagaFailure) GetText() string {
 	return ""
 }
 
+type SagaSearchGap struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SagaSearchGap) Reset() {
+	*x = SagaSearchGap{}
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[108]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SagaSearchGap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SagaSearchGap) ProtoMessage() {}
+
+func (x *SagaSearchGap) ProtoReflect() protoreflect.Message {
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[108]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SagaSearchGap.ProtoReflect.Descriptor instead.
+func (*SagaSearchGap) Descriptor() ([]byte, []int) {
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{108}
+}
+
+func (x *SagaSearchGap) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *SagaSearchGap) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type SagaItem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint32                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -9872,7 +9956,7 @@ type SagaItem struct {
 
 func (x *SagaItem) Reset() {
 	*x = SagaItem{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[108]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9884,7 +9968,7 @@ func (x *SagaItem) String() string {
 func (*SagaItem) ProtoMessage() {}
 
 func (x *SagaItem) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[108]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9897,7 +9981,7 @@ func (x *SagaItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SagaItem.ProtoReflect.Descriptor instead.
 func (*SagaItem) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{108}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *SagaItem) GetIndex() uint32 {
@@ -9926,7 +10010,7 @@ type PutScheduleRequest struct {
 
 func (x *PutScheduleRequest) Reset() {
 	*x = PutScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[109]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9938,7 +10022,7 @@ func (x *PutScheduleRequest) String() string {
 func (*PutScheduleRequest) ProtoMessage() {}
 
 func (x *PutScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[109]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9951,7 +10035,7 @@ func (x *PutScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutScheduleRequest.ProtoReflect.Descriptor instead.
 func (*PutScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{109}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *PutScheduleRequest) GetRequestId() *RequestId {
@@ -10002,7 +10086,7 @@ type ScheduleSettings struct {
 
 func (x *ScheduleSettings) Reset() {
 	*x = ScheduleSettings{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[110]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10014,7 +10098,7 @@ func (x *ScheduleSettings) String() string {
 func (*ScheduleSettings) ProtoMessage() {}
 
 func (x *ScheduleSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[110]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10027,7 +10111,7 @@ func (x *ScheduleSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleSettings.ProtoReflect.Descriptor instead.
 func (*ScheduleSettings) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{110}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ScheduleSettings) GetExpression() string {
@@ -10140,7 +10224,7 @@ type ScheduledSaga struct {
 
 func (x *ScheduledSaga) Reset() {
 	*x = ScheduledSaga{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[111]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10152,7 +10236,7 @@ func (x *ScheduledSaga) String() string {
 func (*ScheduledSaga) ProtoMessage() {}
 
 func (x *ScheduledSaga) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[111]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10165,7 +10249,7 @@ func (x *ScheduledSaga) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledSaga.ProtoReflect.Descriptor instead.
 func (*ScheduledSaga) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{111}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ScheduledSaga) GetDefinition() string {
@@ -10207,7 +10291,7 @@ type PutScheduleResponse struct {
 
 func (x *PutScheduleResponse) Reset() {
 	*x = PutScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[112]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10219,7 +10303,7 @@ func (x *PutScheduleResponse) String() string {
 func (*PutScheduleResponse) ProtoMessage() {}
 
 func (x *PutScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[112]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10232,7 +10316,7 @@ func (x *PutScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutScheduleResponse.ProtoReflect.Descriptor instead.
 func (*PutScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{112}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *PutScheduleResponse) GetPosition() *Position {
@@ -10268,7 +10352,7 @@ type GetScheduleRequest struct {
 
 func (x *GetScheduleRequest) Reset() {
 	*x = GetScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[113]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10280,7 +10364,7 @@ func (x *GetScheduleRequest) String() string {
 func (*GetScheduleRequest) ProtoMessage() {}
 
 func (x *GetScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[113]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10293,7 +10377,7 @@ func (x *GetScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetScheduleRequest.ProtoReflect.Descriptor instead.
 func (*GetScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{113}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *GetScheduleRequest) GetNamespace() string {
@@ -10334,7 +10418,7 @@ type GetScheduleResponse struct {
 
 func (x *GetScheduleResponse) Reset() {
 	*x = GetScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[114]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10346,7 +10430,7 @@ func (x *GetScheduleResponse) String() string {
 func (*GetScheduleResponse) ProtoMessage() {}
 
 func (x *GetScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[114]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10359,7 +10443,7 @@ func (x *GetScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetScheduleResponse.ProtoReflect.Descriptor instead.
 func (*GetScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{114}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *GetScheduleResponse) GetSchedule() *ScheduleInfo {
@@ -10394,7 +10478,7 @@ type ScheduleInfo struct {
 
 func (x *ScheduleInfo) Reset() {
 	*x = ScheduleInfo{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[115]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10406,7 +10490,7 @@ func (x *ScheduleInfo) String() string {
 func (*ScheduleInfo) ProtoMessage() {}
 
 func (x *ScheduleInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[115]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10419,7 +10503,7 @@ func (x *ScheduleInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleInfo.ProtoReflect.Descriptor instead.
 func (*ScheduleInfo) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{115}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ScheduleInfo) GetNamespace() string {
@@ -10508,7 +10592,7 @@ type ScheduleRun struct {
 
 func (x *ScheduleRun) Reset() {
 	*x = ScheduleRun{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[116]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10520,7 +10604,7 @@ func (x *ScheduleRun) String() string {
 func (*ScheduleRun) ProtoMessage() {}
 
 func (x *ScheduleRun) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[116]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10533,7 +10617,7 @@ func (x *ScheduleRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduleRun.ProtoReflect.Descriptor instead.
 func (*ScheduleRun) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{116}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ScheduleRun) GetPlannedAt() *timestamppb.Timestamp {
@@ -10604,7 +10688,7 @@ type ListSchedulesRequest struct {
 
 func (x *ListSchedulesRequest) Reset() {
 	*x = ListSchedulesRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[117]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10616,7 +10700,7 @@ func (x *ListSchedulesRequest) String() string {
 func (*ListSchedulesRequest) ProtoMessage() {}
 
 func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[117]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10629,7 +10713,7 @@ func (x *ListSchedulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesRequest.ProtoReflect.Descriptor instead.
 func (*ListSchedulesRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{117}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ListSchedulesRequest) GetNamespace() string {
@@ -10671,7 +10755,7 @@ type ListSchedulesResponse struct {
 
 func (x *ListSchedulesResponse) Reset() {
 	*x = ListSchedulesResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[118]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10683,7 +10767,7 @@ func (x *ListSchedulesResponse) String() string {
 func (*ListSchedulesResponse) ProtoMessage() {}
 
 func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[118]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10696,7 +10780,7 @@ func (x *ListSchedulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSchedulesResponse.ProtoReflect.Descriptor instead.
 func (*ListSchedulesResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{118}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ListSchedulesResponse) GetSchedules() []*ScheduleInfo {
@@ -10732,7 +10816,7 @@ type PauseScheduleRequest struct {
 
 func (x *PauseScheduleRequest) Reset() {
 	*x = PauseScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[119]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10744,7 +10828,7 @@ func (x *PauseScheduleRequest) String() string {
 func (*PauseScheduleRequest) ProtoMessage() {}
 
 func (x *PauseScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[119]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10757,7 +10841,7 @@ func (x *PauseScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseScheduleRequest.ProtoReflect.Descriptor instead.
 func (*PauseScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{119}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *PauseScheduleRequest) GetRequestId() *RequestId {
@@ -10797,7 +10881,7 @@ type PauseScheduleResponse struct {
 
 func (x *PauseScheduleResponse) Reset() {
 	*x = PauseScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[120]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10809,7 +10893,7 @@ func (x *PauseScheduleResponse) String() string {
 func (*PauseScheduleResponse) ProtoMessage() {}
 
 func (x *PauseScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[120]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10822,7 +10906,7 @@ func (x *PauseScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseScheduleResponse.ProtoReflect.Descriptor instead.
 func (*PauseScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{120}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *PauseScheduleResponse) GetPosition() *Position {
@@ -10843,7 +10927,7 @@ type ResumeScheduleRequest struct {
 
 func (x *ResumeScheduleRequest) Reset() {
 	*x = ResumeScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[121]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10855,7 +10939,7 @@ func (x *ResumeScheduleRequest) String() string {
 func (*ResumeScheduleRequest) ProtoMessage() {}
 
 func (x *ResumeScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[121]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10868,7 +10952,7 @@ func (x *ResumeScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeScheduleRequest.ProtoReflect.Descriptor instead.
 func (*ResumeScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{121}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ResumeScheduleRequest) GetRequestId() *RequestId {
@@ -10901,7 +10985,7 @@ type ResumeScheduleResponse struct {
 
 func (x *ResumeScheduleResponse) Reset() {
 	*x = ResumeScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[122]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10913,7 +10997,7 @@ func (x *ResumeScheduleResponse) String() string {
 func (*ResumeScheduleResponse) ProtoMessage() {}
 
 func (x *ResumeScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[122]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10926,7 +11010,7 @@ func (x *ResumeScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeScheduleResponse.ProtoReflect.Descriptor instead.
 func (*ResumeScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{122}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ResumeScheduleResponse) GetPosition() *Position {
@@ -10947,7 +11031,7 @@ type TriggerScheduleRequest struct {
 
 func (x *TriggerScheduleRequest) Reset() {
 	*x = TriggerScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[123]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10959,7 +11043,7 @@ func (x *TriggerScheduleRequest) String() string {
 func (*TriggerScheduleRequest) ProtoMessage() {}
 
 func (x *TriggerScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[123]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10972,7 +11056,7 @@ func (x *TriggerScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerScheduleRequest.ProtoReflect.Descriptor instead.
 func (*TriggerScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{123}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *TriggerScheduleRequest) GetRequestId() *RequestId {
@@ -11009,7 +11093,7 @@ type TriggerScheduleResponse struct {
 
 func (x *TriggerScheduleResponse) Reset() {
 	*x = TriggerScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[124]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11021,7 +11105,7 @@ func (x *TriggerScheduleResponse) String() string {
 func (*TriggerScheduleResponse) ProtoMessage() {}
 
 func (x *TriggerScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[124]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11034,7 +11118,7 @@ func (x *TriggerScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerScheduleResponse.ProtoReflect.Descriptor instead.
 func (*TriggerScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{124}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *TriggerScheduleResponse) GetPosition() *Position {
@@ -11083,7 +11167,7 @@ type DeleteScheduleRequest struct {
 
 func (x *DeleteScheduleRequest) Reset() {
 	*x = DeleteScheduleRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[125]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11095,7 +11179,7 @@ func (x *DeleteScheduleRequest) String() string {
 func (*DeleteScheduleRequest) ProtoMessage() {}
 
 func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[125]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11108,7 +11192,7 @@ func (x *DeleteScheduleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleRequest.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{125}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *DeleteScheduleRequest) GetRequestId() *RequestId {
@@ -11141,7 +11225,7 @@ type DeleteScheduleResponse struct {
 
 func (x *DeleteScheduleResponse) Reset() {
 	*x = DeleteScheduleResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[126]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11153,7 +11237,7 @@ func (x *DeleteScheduleResponse) String() string {
 func (*DeleteScheduleResponse) ProtoMessage() {}
 
 func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[126]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11166,7 +11250,7 @@ func (x *DeleteScheduleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteScheduleResponse.ProtoReflect.Descriptor instead.
 func (*DeleteScheduleResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{126}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *DeleteScheduleResponse) GetPosition() *Position {
@@ -11190,7 +11274,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[127]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11202,7 +11286,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[127]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11215,7 +11299,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{127}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *PublishRequest) GetRequestId() *RequestId {
@@ -11270,7 +11354,7 @@ type PublishResponse struct {
 
 func (x *PublishResponse) Reset() {
 	*x = PublishResponse{}
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[128]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11282,7 +11366,7 @@ func (x *PublishResponse) String() string {
 func (*PublishResponse) ProtoMessage() {}
 
 func (x *PublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[128]
+	mi := &file_ticketrail_gosdk_wire_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11295,7 +11379,7 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
-	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{128}
+	return file_ticketrail_gosdk_wire_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *PublishResponse) GetPosition() *Position {
@@ -11926,7 +12010,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\bevent_id\x18\x02 \x01(\tR\aeventId\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1a\n" +
 	"\bsequence\x18\x04 \x01(\x04R\bsequence\x12\x1a\n" +
-	"\breplayed\x18\x05 \x01(\bR\breplayed\"\xca\x04\n" +
+	"\breplayed\x18\x05 \x01(\bR\breplayed\"\x88\x05\n" +
 	"\fSagaDelivery\x122\n" +
 	"\x04saga\x18\x01 \x01(\v2\x1e.ticketrail.gosdk.wire.SagaKeyR\x04saga\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\tR\x04step\x12\x12\n" +
@@ -11940,7 +12024,9 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\rrepeats_until\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\frepeatsUntil\x12%\n" +
 	"\x0einput_checksum\x18\n" +
 	" \x01(\aR\rinputChecksum\x12\x14\n" +
-	"\x05check\x18\v \x01(\bR\x05check\x1a:\n" +
+	"\x05check\x18\v \x01(\bR\x05check\x12\x19\n" +
+	"\bnew_undo\x18\f \x01(\bR\anewUndo\x12!\n" +
+	"\fstep_unknown\x18\r \x01(\bR\vstepUnknown\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\xd1\x01\n" +
@@ -12088,7 +12174,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\x05items\x18\x03 \x03(\v2\x1f.ticketrail.gosdk.wire.SagaItemR\x05items\x12 \n" +
 	"\tnext_item\x18\x04 \x01(\rH\x00R\bnextItem\x88\x01\x01B\f\n" +
 	"\n" +
-	"_next_item\"\xb0\b\n" +
+	"_next_item\"\xa7\t\n" +
 	"\x04Saga\x120\n" +
 	"\x03key\x18\x01 \x01(\v2\x1e.ticketrail.gosdk.wire.SagaKeyR\x03key\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x126\n" +
@@ -12118,7 +12204,10 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\acurrent\x18\x15 \x03(\v2%.ticketrail.gosdk.wire.SagaStepStatusR\acurrent\x12<\n" +
 	"\afailure\x18\x16 \x01(\v2\".ticketrail.gosdk.wire.SagaFailureR\afailure\x12\x16\n" +
 	"\x06marked\x18\x17 \x01(\bR\x06marked\x12\x1b\n" +
-	"\thalted_by\x18\x18 \x01(\tR\bhaltedBy\x1a:\n" +
+	"\thalted_by\x18\x18 \x01(\tR\bhaltedBy\x12.\n" +
+	"\x13payload_search_keys\x18\x19 \x03(\tR\x11payloadSearchKeys\x12E\n" +
+	"\vsearch_gaps\x18\x1a \x03(\v2$.ticketrail.gosdk.wire.SagaSearchGapR\n" +
+	"searchGaps\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\v\n" +
@@ -12171,7 +12260,10 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\vSagaFailure\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x12\n" +
-	"\x04text\x18\x03 \x01(\tR\x04text\"]\n" +
+	"\x04text\x18\x03 \x01(\tR\x04text\";\n" +
+	"\rSagaSearchGap\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"]\n" +
 	"\bSagaItem\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12;\n" +
 	"\x05steps\x18\x02 \x03(\v2%.ticketrail.gosdk.wire.SagaStepStatusR\x05steps\"\xd4\x01\n" +
@@ -12417,7 +12509,7 @@ func file_ticketrail_gosdk_wire_proto_rawDescGZIP() []byte {
 }
 
 var file_ticketrail_gosdk_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_ticketrail_gosdk_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 139)
+var file_ticketrail_gosdk_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 140)
 var file_ticketrail_gosdk_wire_proto_goTypes = []any{
 	(OnGroupFailure)(0),             // 0: ticketrail.gosdk.wire.OnGroupFailure
 	(OnExpired)(0),                  // 1: ticketrail.gosdk.wire.OnExpired
@@ -12541,86 +12633,87 @@ var file_ticketrail_gosdk_wire_proto_goTypes = []any{
 	(*SagaItems)(nil),               // 119: ticketrail.gosdk.wire.SagaItems
 	(*SagaEvent)(nil),               // 120: ticketrail.gosdk.wire.SagaEvent
 	(*SagaFailure)(nil),             // 121: ticketrail.gosdk.wire.SagaFailure
-	(*SagaItem)(nil),                // 122: ticketrail.gosdk.wire.SagaItem
-	(*PutScheduleRequest)(nil),      // 123: ticketrail.gosdk.wire.PutScheduleRequest
-	(*ScheduleSettings)(nil),        // 124: ticketrail.gosdk.wire.ScheduleSettings
-	(*ScheduledSaga)(nil),           // 125: ticketrail.gosdk.wire.ScheduledSaga
-	(*PutScheduleResponse)(nil),     // 126: ticketrail.gosdk.wire.PutScheduleResponse
-	(*GetScheduleRequest)(nil),      // 127: ticketrail.gosdk.wire.GetScheduleRequest
-	(*GetScheduleResponse)(nil),     // 128: ticketrail.gosdk.wire.GetScheduleResponse
-	(*ScheduleInfo)(nil),            // 129: ticketrail.gosdk.wire.ScheduleInfo
-	(*ScheduleRun)(nil),             // 130: ticketrail.gosdk.wire.ScheduleRun
-	(*ListSchedulesRequest)(nil),    // 131: ticketrail.gosdk.wire.ListSchedulesRequest
-	(*ListSchedulesResponse)(nil),   // 132: ticketrail.gosdk.wire.ListSchedulesResponse
-	(*PauseScheduleRequest)(nil),    // 133: ticketrail.gosdk.wire.PauseScheduleRequest
-	(*PauseScheduleResponse)(nil),   // 134: ticketrail.gosdk.wire.PauseScheduleResponse
-	(*ResumeScheduleRequest)(nil),   // 135: ticketrail.gosdk.wire.ResumeScheduleRequest
-	(*ResumeScheduleResponse)(nil),  // 136: ticketrail.gosdk.wire.ResumeScheduleResponse
-	(*TriggerScheduleRequest)(nil),  // 137: ticketrail.gosdk.wire.TriggerScheduleRequest
-	(*TriggerScheduleResponse)(nil), // 138: ticketrail.gosdk.wire.TriggerScheduleResponse
-	(*DeleteScheduleRequest)(nil),   // 139: ticketrail.gosdk.wire.DeleteScheduleRequest
-	(*DeleteScheduleResponse)(nil),  // 140: ticketrail.gosdk.wire.DeleteScheduleResponse
-	(*PublishRequest)(nil),          // 141: ticketrail.gosdk.wire.PublishRequest
-	(*PublishResponse)(nil),         // 142: ticketrail.gosdk.wire.PublishResponse
-	nil,                             // 143: ticketrail.gosdk.wire.NewMessage.TagsEntry
-	nil,                             // 144: ticketrail.gosdk.wire.NewMessage.HeadersEntry
-	nil,                             // 145: ticketrail.gosdk.wire.NewEvent.TagsEntry
-	nil,                             // 146: ticketrail.gosdk.wire.NewEvent.HeadersEntry
-	nil,                             // 147: ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
-	nil,                             // 148: ticketrail.gosdk.wire.ItemError.MetadataEntry
-	nil,                             // 149: ticketrail.gosdk.wire.Message.TagsEntry
-	nil,                             // 150: ticketrail.gosdk.wire.Message.HeadersEntry
-	nil,                             // 151: ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
-	nil,                             // 152: ticketrail.gosdk.wire.Saga.HeadersEntry
-	(*timestamppb.Timestamp)(nil),   // 153: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),     // 154: google.protobuf.Duration
+	(*SagaSearchGap)(nil),           // 122: ticketrail.gosdk.wire.SagaSearchGap
+	(*SagaItem)(nil),                // 123: ticketrail.gosdk.wire.SagaItem
+	(*PutScheduleRequest)(nil),      // 124: ticketrail.gosdk.wire.PutScheduleRequest
+	(*ScheduleSettings)(nil),        // 125: ticketrail.gosdk.wire.ScheduleSettings
+	(*ScheduledSaga)(nil),           // 126: ticketrail.gosdk.wire.ScheduledSaga
+	(*PutScheduleResponse)(nil),     // 127: ticketrail.gosdk.wire.PutScheduleResponse
+	(*GetScheduleRequest)(nil),      // 128: ticketrail.gosdk.wire.GetScheduleRequest
+	(*GetScheduleResponse)(nil),     // 129: ticketrail.gosdk.wire.GetScheduleResponse
+	(*ScheduleInfo)(nil),            // 130: ticketrail.gosdk.wire.ScheduleInfo
+	(*ScheduleRun)(nil),             // 131: ticketrail.gosdk.wire.ScheduleRun
+	(*ListSchedulesRequest)(nil),    // 132: ticketrail.gosdk.wire.ListSchedulesRequest
+	(*ListSchedulesResponse)(nil),   // 133: ticketrail.gosdk.wire.ListSchedulesResponse
+	(*PauseScheduleRequest)(nil),    // 134: ticketrail.gosdk.wire.PauseScheduleRequest
+	(*PauseScheduleResponse)(nil),   // 135: ticketrail.gosdk.wire.PauseScheduleResponse
+	(*ResumeScheduleRequest)(nil),   // 136: ticketrail.gosdk.wire.ResumeScheduleRequest
+	(*ResumeScheduleResponse)(nil),  // 137: ticketrail.gosdk.wire.ResumeScheduleResponse
+	(*TriggerScheduleRequest)(nil),  // 138: ticketrail.gosdk.wire.TriggerScheduleRequest
+	(*TriggerScheduleResponse)(nil), // 139: ticketrail.gosdk.wire.TriggerScheduleResponse
+	(*DeleteScheduleRequest)(nil),   // 140: ticketrail.gosdk.wire.DeleteScheduleRequest
+	(*DeleteScheduleResponse)(nil),  // 141: ticketrail.gosdk.wire.DeleteScheduleResponse
+	(*PublishRequest)(nil),          // 142: ticketrail.gosdk.wire.PublishRequest
+	(*PublishResponse)(nil),         // 143: ticketrail.gosdk.wire.PublishResponse
+	nil,                             // 144: ticketrail.gosdk.wire.NewMessage.TagsEntry
+	nil,                             // 145: ticketrail.gosdk.wire.NewMessage.HeadersEntry
+	nil,                             // 146: ticketrail.gosdk.wire.NewEvent.TagsEntry
+	nil,                             // 147: ticketrail.gosdk.wire.NewEvent.HeadersEntry
+	nil,                             // 148: ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
+	nil,                             // 149: ticketrail.gosdk.wire.ItemError.MetadataEntry
+	nil,                             // 150: ticketrail.gosdk.wire.Message.TagsEntry
+	nil,                             // 151: ticketrail.gosdk.wire.Message.HeadersEntry
+	nil,                             // 152: ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
+	nil,                             // 153: ticketrail.gosdk.wire.Saga.HeadersEntry
+	(*timestamppb.Timestamp)(nil),   // 154: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),     // 155: google.protobuf.Duration
 }
 var file_ticketrail_gosdk_wire_proto_depIdxs = []int32{
 	16,  // 0: ticketrail.gosdk.wire.GetQueueResponse.queue:type_name -> ticketrail.gosdk.wire.QueueInfo
 	27,  // 1: ticketrail.gosdk.wire.GetQueueResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	153, // 2: ticketrail.gosdk.wire.QueueInfo.created_at:type_name -> google.protobuf.Timestamp
+	154, // 2: ticketrail.gosdk.wire.QueueInfo.created_at:type_name -> google.protobuf.Timestamp
 	17,  // 3: ticketrail.gosdk.wire.QueueInfo.settings:type_name -> ticketrail.gosdk.wire.QueueSettings
 	21,  // 4: ticketrail.gosdk.wire.QueueInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
 	22,  // 5: ticketrail.gosdk.wire.QueueInfo.stats:type_name -> ticketrail.gosdk.wire.QueueStats
 	24,  // 6: ticketrail.gosdk.wire.QueueInfo.limits:type_name -> ticketrail.gosdk.wire.DeliveryLimit
 	25,  // 7: ticketrail.gosdk.wire.QueueInfo.workers:type_name -> ticketrail.gosdk.wire.QueueWorkers
-	154, // 8: ticketrail.gosdk.wire.QueueSettings.lease:type_name -> google.protobuf.Duration
-	154, // 9: ticketrail.gosdk.wire.QueueSettings.failure_window:type_name -> google.protobuf.Duration
-	154, // 10: ticketrail.gosdk.wire.QueueSettings.backoff_base:type_name -> google.protobuf.Duration
-	154, // 11: ticketrail.gosdk.wire.QueueSettings.backoff_cap:type_name -> google.protobuf.Duration
-	154, // 12: ticketrail.gosdk.wire.QueueSettings.max_wait:type_name -> google.protobuf.Duration
+	155, // 8: ticketrail.gosdk.wire.QueueSettings.lease:type_name -> google.protobuf.Duration
+	155, // 9: ticketrail.gosdk.wire.QueueSettings.failure_window:type_name -> google.protobuf.Duration
+	155, // 10: ticketrail.gosdk.wire.QueueSettings.backoff_base:type_name -> google.protobuf.Duration
+	155, // 11: ticketrail.gosdk.wire.QueueSettings.backoff_cap:type_name -> google.protobuf.Duration
+	155, // 12: ticketrail.gosdk.wire.QueueSettings.max_wait:type_name -> google.protobuf.Duration
 	0,   // 13: ticketrail.gosdk.wire.QueueSettings.on_group_failure:type_name -> ticketrail.gosdk.wire.OnGroupFailure
 	18,  // 14: ticketrail.gosdk.wire.QueueSettings.shed:type_name -> ticketrail.gosdk.wire.Shed
-	154, // 15: ticketrail.gosdk.wire.QueueSettings.ttl:type_name -> google.protobuf.Duration
-	154, // 16: ticketrail.gosdk.wire.QueueSettings.outcome_retention:type_name -> google.protobuf.Duration
-	154, // 17: ticketrail.gosdk.wire.QueueSettings.age_slo:type_name -> google.protobuf.Duration
-	154, // 18: ticketrail.gosdk.wire.QueueSettings.dedup_window:type_name -> google.protobuf.Duration
+	155, // 15: ticketrail.gosdk.wire.QueueSettings.ttl:type_name -> google.protobuf.Duration
+	155, // 16: ticketrail.gosdk.wire.QueueSettings.outcome_retention:type_name -> google.protobuf.Duration
+	155, // 17: ticketrail.gosdk.wire.QueueSettings.age_slo:type_name -> google.protobuf.Duration
+	155, // 18: ticketrail.gosdk.wire.QueueSettings.dedup_window:type_name -> google.protobuf.Duration
 	1,   // 19: ticketrail.gosdk.wire.QueueSettings.on_expired:type_name -> ticketrail.gosdk.wire.OnExpired
 	2,   // 20: ticketrail.gosdk.wire.QueueSettings.on_exhausted:type_name -> ticketrail.gosdk.wire.OnExhausted
 	20,  // 21: ticketrail.gosdk.wire.QueueSettings.dependencies:type_name -> ticketrail.gosdk.wire.DependencyNames
-	154, // 22: ticketrail.gosdk.wire.QueueSettings.max_hold:type_name -> google.protobuf.Duration
+	155, // 22: ticketrail.gosdk.wire.QueueSettings.max_hold:type_name -> google.protobuf.Duration
 	19,  // 23: ticketrail.gosdk.wire.Shed.rules:type_name -> ticketrail.gosdk.wire.ShedRule
-	153, // 24: ticketrail.gosdk.wire.Pause.until:type_name -> google.protobuf.Timestamp
-	153, // 25: ticketrail.gosdk.wire.QueueStats.oldest_ready_at:type_name -> google.protobuf.Timestamp
-	154, // 26: ticketrail.gosdk.wire.QueueStats.oldest_ready_age:type_name -> google.protobuf.Duration
-	153, // 27: ticketrail.gosdk.wire.QueueStats.oldest_delayed_head_at:type_name -> google.protobuf.Timestamp
-	154, // 28: ticketrail.gosdk.wire.QueueStats.oldest_delayed_head_age:type_name -> google.protobuf.Duration
+	154, // 24: ticketrail.gosdk.wire.Pause.until:type_name -> google.protobuf.Timestamp
+	154, // 25: ticketrail.gosdk.wire.QueueStats.oldest_ready_at:type_name -> google.protobuf.Timestamp
+	155, // 26: ticketrail.gosdk.wire.QueueStats.oldest_ready_age:type_name -> google.protobuf.Duration
+	154, // 27: ticketrail.gosdk.wire.QueueStats.oldest_delayed_head_at:type_name -> google.protobuf.Timestamp
+	155, // 28: ticketrail.gosdk.wire.QueueStats.oldest_delayed_head_age:type_name -> google.protobuf.Duration
 	23,  // 29: ticketrail.gosdk.wire.QueueStats.keys:type_name -> ticketrail.gosdk.wire.KeyStats
 	3,   // 30: ticketrail.gosdk.wire.DeliveryLimit.kind:type_name -> ticketrail.gosdk.wire.LimitKind
-	153, // 31: ticketrail.gosdk.wire.DeliveryLimit.since:type_name -> google.protobuf.Timestamp
-	153, // 32: ticketrail.gosdk.wire.DeliveryLimit.more_at:type_name -> google.protobuf.Timestamp
+	154, // 31: ticketrail.gosdk.wire.DeliveryLimit.since:type_name -> google.protobuf.Timestamp
+	154, // 32: ticketrail.gosdk.wire.DeliveryLimit.more_at:type_name -> google.protobuf.Timestamp
 	4,   // 33: ticketrail.gosdk.wire.DeliveryLimit.breaker_state:type_name -> ticketrail.gosdk.wire.BreakerState
-	153, // 34: ticketrail.gosdk.wire.QueueWorkers.last_seen_at:type_name -> google.protobuf.Timestamp
-	153, // 35: ticketrail.gosdk.wire.QueueWorkers.known_since:type_name -> google.protobuf.Timestamp
+	154, // 34: ticketrail.gosdk.wire.QueueWorkers.last_seen_at:type_name -> google.protobuf.Timestamp
+	154, // 35: ticketrail.gosdk.wire.QueueWorkers.known_since:type_name -> google.protobuf.Timestamp
 	26,  // 36: ticketrail.gosdk.wire.QueueWorkers.workers:type_name -> ticketrail.gosdk.wire.QueueWorker
-	153, // 37: ticketrail.gosdk.wire.QueueWorker.last_seen_at:type_name -> google.protobuf.Timestamp
+	154, // 37: ticketrail.gosdk.wire.QueueWorker.last_seen_at:type_name -> google.protobuf.Timestamp
 	30,  // 38: ticketrail.gosdk.wire.GetClusterResponse.members:type_name -> ticketrail.gosdk.wire.ClusterMember
 	31,  // 39: ticketrail.gosdk.wire.GetClusterResponse.recovery:type_name -> ticketrail.gosdk.wire.ClusterRecovery
 	32,  // 40: ticketrail.gosdk.wire.GetClusterResponse.raft_groups:type_name -> ticketrail.gosdk.wire.RaftGroup
 	33,  // 41: ticketrail.gosdk.wire.GetClusterResponse.archive:type_name -> ticketrail.gosdk.wire.ArchiveReport
-	153, // 42: ticketrail.gosdk.wire.ClusterRecovery.recovered_at:type_name -> google.protobuf.Timestamp
-	153, // 43: ticketrail.gosdk.wire.ArchiveReport.archived_until:type_name -> google.protobuf.Timestamp
-	154, // 44: ticketrail.gosdk.wire.ArchiveReport.age:type_name -> google.protobuf.Duration
+	154, // 42: ticketrail.gosdk.wire.ClusterRecovery.recovered_at:type_name -> google.protobuf.Timestamp
+	154, // 43: ticketrail.gosdk.wire.ArchiveReport.archived_until:type_name -> google.protobuf.Timestamp
+	155, // 44: ticketrail.gosdk.wire.ArchiveReport.age:type_name -> google.protobuf.Duration
 	35,  // 45: ticketrail.gosdk.wire.CommitRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
 	36,  // 46: ticketrail.gosdk.wire.CommitRequest.settle:type_name -> ticketrail.gosdk.wire.Settlement
 	43,  // 47: ticketrail.gosdk.wire.CommitRequest.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
@@ -12635,34 +12728,34 @@ var file_ticketrail_gosdk_wire_proto_depIdxs = []int32{
 	40,  // 56: ticketrail.gosdk.wire.Settlement.release:type_name -> ticketrail.gosdk.wire.Release
 	41,  // 57: ticketrail.gosdk.wire.Settlement.unavailable:type_name -> ticketrail.gosdk.wire.Unavailable
 	42,  // 58: ticketrail.gosdk.wire.Settlement.extend:type_name -> ticketrail.gosdk.wire.Extend
-	154, // 59: ticketrail.gosdk.wire.Retry.delay:type_name -> google.protobuf.Duration
-	154, // 60: ticketrail.gosdk.wire.Unavailable.delay:type_name -> google.protobuf.Duration
-	154, // 61: ticketrail.gosdk.wire.Extend.lease:type_name -> google.protobuf.Duration
+	155, // 59: ticketrail.gosdk.wire.Retry.delay:type_name -> google.protobuf.Duration
+	155, // 60: ticketrail.gosdk.wire.Unavailable.delay:type_name -> google.protobuf.Duration
+	155, // 61: ticketrail.gosdk.wire.Extend.lease:type_name -> google.protobuf.Duration
 	44,  // 62: ticketrail.gosdk.wire.Enqueue.message:type_name -> ticketrail.gosdk.wire.NewMessage
-	143, // 63: ticketrail.gosdk.wire.NewMessage.tags:type_name -> ticketrail.gosdk.wire.NewMessage.TagsEntry
-	144, // 64: ticketrail.gosdk.wire.NewMessage.headers:type_name -> ticketrail.gosdk.wire.NewMessage.HeadersEntry
-	154, // 65: ticketrail.gosdk.wire.NewMessage.delay:type_name -> google.protobuf.Duration
-	153, // 66: ticketrail.gosdk.wire.NewMessage.available_at:type_name -> google.protobuf.Timestamp
-	154, // 67: ticketrail.gosdk.wire.NewMessage.ttl:type_name -> google.protobuf.Duration
-	153, // 68: ticketrail.gosdk.wire.NewMessage.expires_at:type_name -> google.protobuf.Timestamp
+	144, // 63: ticketrail.gosdk.wire.NewMessage.tags:type_name -> ticketrail.gosdk.wire.NewMessage.TagsEntry
+	145, // 64: ticketrail.gosdk.wire.NewMessage.headers:type_name -> ticketrail.gosdk.wire.NewMessage.HeadersEntry
+	155, // 65: ticketrail.gosdk.wire.NewMessage.delay:type_name -> google.protobuf.Duration
+	154, // 66: ticketrail.gosdk.wire.NewMessage.available_at:type_name -> google.protobuf.Timestamp
+	155, // 67: ticketrail.gosdk.wire.NewMessage.ttl:type_name -> google.protobuf.Duration
+	154, // 68: ticketrail.gosdk.wire.NewMessage.expires_at:type_name -> google.protobuf.Timestamp
 	45,  // 69: ticketrail.gosdk.wire.NewMessage.retry:type_name -> ticketrail.gosdk.wire.RetryPolicy
-	154, // 70: ticketrail.gosdk.wire.RetryPolicy.backoff_base:type_name -> google.protobuf.Duration
-	154, // 71: ticketrail.gosdk.wire.RetryPolicy.backoff_cap:type_name -> google.protobuf.Duration
+	155, // 70: ticketrail.gosdk.wire.RetryPolicy.backoff_base:type_name -> google.protobuf.Duration
+	155, // 71: ticketrail.gosdk.wire.RetryPolicy.backoff_cap:type_name -> google.protobuf.Duration
 	47,  // 72: ticketrail.gosdk.wire.Publish.event:type_name -> ticketrail.gosdk.wire.NewEvent
-	145, // 73: ticketrail.gosdk.wire.NewEvent.tags:type_name -> ticketrail.gosdk.wire.NewEvent.TagsEntry
-	146, // 74: ticketrail.gosdk.wire.NewEvent.headers:type_name -> ticketrail.gosdk.wire.NewEvent.HeadersEntry
+	146, // 73: ticketrail.gosdk.wire.NewEvent.tags:type_name -> ticketrail.gosdk.wire.NewEvent.TagsEntry
+	147, // 74: ticketrail.gosdk.wire.NewEvent.headers:type_name -> ticketrail.gosdk.wire.NewEvent.HeadersEntry
 	49,  // 75: ticketrail.gosdk.wire.MessageRef.dedup:type_name -> ticketrail.gosdk.wire.DedupRef
 	48,  // 76: ticketrail.gosdk.wire.Reschedule.message:type_name -> ticketrail.gosdk.wire.MessageRef
-	154, // 77: ticketrail.gosdk.wire.Reschedule.delay:type_name -> google.protobuf.Duration
-	153, // 78: ticketrail.gosdk.wire.Reschedule.available_at:type_name -> google.protobuf.Timestamp
+	155, // 77: ticketrail.gosdk.wire.Reschedule.delay:type_name -> google.protobuf.Duration
+	154, // 78: ticketrail.gosdk.wire.Reschedule.available_at:type_name -> google.protobuf.Timestamp
 	52,  // 79: ticketrail.gosdk.wire.SagaPart.start:type_name -> ticketrail.gosdk.wire.StartSagaRequest
 	55,  // 80: ticketrail.gosdk.wire.SagaPart.complete:type_name -> ticketrail.gosdk.wire.CompleteStepRequest
 	57,  // 81: ticketrail.gosdk.wire.SagaPart.retry:type_name -> ticketrail.gosdk.wire.RetryStepRequest
 	58,  // 82: ticketrail.gosdk.wire.SagaPart.cancel:type_name -> ticketrail.gosdk.wire.CancelSagaRequest
 	35,  // 83: ticketrail.gosdk.wire.StartSagaRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
 	53,  // 84: ticketrail.gosdk.wire.StartSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	153, // 85: ticketrail.gosdk.wire.StartSagaRequest.deadline:type_name -> google.protobuf.Timestamp
-	147, // 86: ticketrail.gosdk.wire.StartSagaRequest.headers:type_name -> ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
+	154, // 85: ticketrail.gosdk.wire.StartSagaRequest.deadline:type_name -> google.protobuf.Timestamp
+	148, // 86: ticketrail.gosdk.wire.StartSagaRequest.headers:type_name -> ticketrail.gosdk.wire.StartSagaRequest.HeadersEntry
 	54,  // 87: ticketrail.gosdk.wire.StartSagaRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
 	35,  // 88: ticketrail.gosdk.wire.CompleteStepRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
 	53,  // 89: ticketrail.gosdk.wire.CompleteStepRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
@@ -12681,7 +12774,7 @@ var file_ticketrail_gosdk_wire_proto_depIdxs = []int32{
 	76,  // 102: ticketrail.gosdk.wire.CommitResponse.cancelled:type_name -> ticketrail.gosdk.wire.CancelResult
 	79,  // 103: ticketrail.gosdk.wire.CommitResponse.rescheduled:type_name -> ticketrail.gosdk.wire.RescheduleResult
 	81,  // 104: ticketrail.gosdk.wire.CommitResponse.saga:type_name -> ticketrail.gosdk.wire.SagaPartResult
-	153, // 105: ticketrail.gosdk.wire.Position.cluster_time:type_name -> google.protobuf.Timestamp
+	154, // 105: ticketrail.gosdk.wire.Position.cluster_time:type_name -> google.protobuf.Timestamp
 	62,  // 106: ticketrail.gosdk.wire.SettleResult.acked:type_name -> ticketrail.gosdk.wire.Acked
 	63,  // 107: ticketrail.gosdk.wire.SettleResult.dead_lettered:type_name -> ticketrail.gosdk.wire.DeadLettered
 	64,  // 108: ticketrail.gosdk.wire.SettleResult.delayed:type_name -> ticketrail.gosdk.wire.Delayed
@@ -12691,13 +12784,13 @@ var file_ticketrail_gosdk_wire_proto_depIdxs = []int32{
 	68,  // 112: ticketrail.gosdk.wire.SettleResult.expired:type_name -> ticketrail.gosdk.wire.Expired
 	69,  // 113: ticketrail.gosdk.wire.SettleResult.dropped:type_name -> ticketrail.gosdk.wire.Dropped
 	70,  // 114: ticketrail.gosdk.wire.SettleResult.extended:type_name -> ticketrail.gosdk.wire.Extended
-	153, // 115: ticketrail.gosdk.wire.Delayed.available_at:type_name -> google.protobuf.Timestamp
-	148, // 116: ticketrail.gosdk.wire.ItemError.metadata:type_name -> ticketrail.gosdk.wire.ItemError.MetadataEntry
-	154, // 117: ticketrail.gosdk.wire.ItemError.retry_after:type_name -> google.protobuf.Duration
-	154, // 118: ticketrail.gosdk.wire.Extended.lease_remaining:type_name -> google.protobuf.Duration
+	154, // 115: ticketrail.gosdk.wire.Delayed.available_at:type_name -> google.protobuf.Timestamp
+	149, // 116: ticketrail.gosdk.wire.ItemError.metadata:type_name -> ticketrail.gosdk.wire.ItemError.MetadataEntry
+	155, // 117: ticketrail.gosdk.wire.ItemError.retry_after:type_name -> google.protobuf.Duration
+	155, // 118: ticketrail.gosdk.wire.Extended.lease_remaining:type_name -> google.protobuf.Duration
 	72,  // 119: ticketrail.gosdk.wire.EnqueueResult.enqueued:type_name -> ticketrail.gosdk.wire.Enqueued
 	66,  // 120: ticketrail.gosdk.wire.EnqueueResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	153, // 121: ticketrail.gosdk.wire.Enqueued.available_at:type_name -> google.protobuf.Timestamp
+	154, // 121: ticketrail.gosdk.wire.Enqueued.available_at:type_name -> google.protobuf.Timestamp
 	73,  // 122: ticketrail.gosdk.wire.Enqueued.first:type_name -> ticketrail.gosdk.wire.FirstMessage
 	5,   // 123: ticketrail.gosdk.wire.FirstMessage.state:type_name -> ticketrail.gosdk.wire.FirstState
 	6,   // 124: ticketrail.gosdk.wire.FirstMessage.dead_letter_reason:type_name -> ticketrail.gosdk.wire.DeadLetterReason
@@ -12708,7 +12801,7 @@ var file_ticketrail_gosdk_wire_proto_depIdxs = []int32{
 	66,  // 129: ticketrail.gosdk.wire.CancelResult.error:type_name -> ticketrail.gosdk.wire.ItemError
 	80,  // 130: ticketrail.gosdk.wire.RescheduleResult.rescheduled:type_name -> ticketrail.gosdk.wire.Rescheduled
 	66,  // 131: ticketrail.gosdk.wire.RescheduleResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	153, // 132: ticketrail.gosdk.wire.Rescheduled.available_at:type_name -> google.protobuf.Timestamp
+	154, // 132: ticketrail.gosdk.wire.Rescheduled.available_at:type_name -> google.protobuf.Timestamp
 	82,  // 133: ticketrail.gosdk.wire.SagaPartResult.started:type_name -> ticketrail.gosdk.wire.StartSagaResponse
 	83,  // 134: ticketrail.gosdk.wire.SagaPartResult.completed:type_name -> ticketrail.gosdk.wire.CompleteStepResponse
 	84,  // 135: ticketrail.gosdk.wire.SagaPartResult.retried:type_name -> ticketrail.gosdk.wire.RetryStepResponse
@@ -12726,30 +12819,30 @@ var file_ticketrail_gosdk_wire_proto_depIdxs = []int32{
 	60,  // 147: ticketrail.gosdk.wire.EnqueueResponse.position:type_name -> ticketrail.gosdk.wire.Position
 	71,  // 148: ticketrail.gosdk.wire.EnqueueResponse.results:type_name -> ticketrail.gosdk.wire.EnqueueResult
 	35,  // 149: ticketrail.gosdk.wire.ReceiveRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	154, // 150: ticketrail.gosdk.wire.ReceiveRequest.wait:type_name -> google.protobuf.Duration
-	154, // 151: ticketrail.gosdk.wire.ReceiveRequest.lease:type_name -> google.protobuf.Duration
+	155, // 150: ticketrail.gosdk.wire.ReceiveRequest.wait:type_name -> google.protobuf.Duration
+	155, // 151: ticketrail.gosdk.wire.ReceiveRequest.lease:type_name -> google.protobuf.Duration
 	54,  // 152: ticketrail.gosdk.wire.ReceiveRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
 	90,  // 153: ticketrail.gosdk.wire.ReceiveResponse.deliveries:type_name -> ticketrail.gosdk.wire.Delivery
 	60,  // 154: ticketrail.gosdk.wire.ReceiveResponse.position:type_name -> ticketrail.gosdk.wire.Position
 	27,  // 155: ticketrail.gosdk.wire.ReceiveResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	154, // 156: ticketrail.gosdk.wire.ReceiveResponse.waited:type_name -> google.protobuf.Duration
+	155, // 156: ticketrail.gosdk.wire.ReceiveResponse.waited:type_name -> google.protobuf.Duration
 	91,  // 157: ticketrail.gosdk.wire.Delivery.message:type_name -> ticketrail.gosdk.wire.Message
-	154, // 158: ticketrail.gosdk.wire.Delivery.lease_remaining:type_name -> google.protobuf.Duration
+	155, // 158: ticketrail.gosdk.wire.Delivery.lease_remaining:type_name -> google.protobuf.Duration
 	94,  // 159: ticketrail.gosdk.wire.Delivery.saga:type_name -> ticketrail.gosdk.wire.SagaDelivery
-	153, // 160: ticketrail.gosdk.wire.Delivery.first_enqueued_at:type_name -> google.protobuf.Timestamp
-	153, // 161: ticketrail.gosdk.wire.Message.enqueued_at:type_name -> google.protobuf.Timestamp
-	149, // 162: ticketrail.gosdk.wire.Message.tags:type_name -> ticketrail.gosdk.wire.Message.TagsEntry
-	150, // 163: ticketrail.gosdk.wire.Message.headers:type_name -> ticketrail.gosdk.wire.Message.HeadersEntry
+	154, // 160: ticketrail.gosdk.wire.Delivery.first_enqueued_at:type_name -> google.protobuf.Timestamp
+	154, // 161: ticketrail.gosdk.wire.Message.enqueued_at:type_name -> google.protobuf.Timestamp
+	150, // 162: ticketrail.gosdk.wire.Message.tags:type_name -> ticketrail.gosdk.wire.Message.TagsEntry
+	151, // 163: ticketrail.gosdk.wire.Message.headers:type_name -> ticketrail.gosdk.wire.Message.HeadersEntry
 	92,  // 164: ticketrail.gosdk.wire.Message.dead_letter:type_name -> ticketrail.gosdk.wire.DeadLetter
 	93,  // 165: ticketrail.gosdk.wire.Message.event:type_name -> ticketrail.gosdk.wire.EventHeader
 	6,   // 166: ticketrail.gosdk.wire.DeadLetter.reason:type_name -> ticketrail.gosdk.wire.DeadLetterReason
-	153, // 167: ticketrail.gosdk.wire.DeadLetter.dead_lettered_at:type_name -> google.protobuf.Timestamp
+	154, // 167: ticketrail.gosdk.wire.DeadLetter.dead_lettered_at:type_name -> google.protobuf.Timestamp
 	53,  // 168: ticketrail.gosdk.wire.SagaDelivery.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	151, // 169: ticketrail.gosdk.wire.SagaDelivery.outputs:type_name -> ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
-	153, // 170: ticketrail.gosdk.wire.SagaDelivery.started_at:type_name -> google.protobuf.Timestamp
-	153, // 171: ticketrail.gosdk.wire.SagaDelivery.repeats_since:type_name -> google.protobuf.Timestamp
-	154, // 172: ticketrail.gosdk.wire.SagaDelivery.skipped:type_name -> google.protobuf.Duration
-	153, // 173: ticketrail.gosdk.wire.SagaDelivery.repeats_until:type_name -> google.protobuf.Timestamp
+	152, // 169: ticketrail.gosdk.wire.SagaDelivery.outputs:type_name -> ticketrail.gosdk.wire.SagaDelivery.OutputsEntry
+	154, // 170: ticketrail.gosdk.wire.SagaDelivery.started_at:type_name -> google.protobuf.Timestamp
+	154, // 171: ticketrail.gosdk.wire.SagaDelivery.repeats_since:type_name -> google.protobuf.Timestamp
+	155, // 172: ticketrail.gosdk.wire.SagaDelivery.skipped:type_name -> google.protobuf.Duration
+	154, // 173: ticketrail.gosdk.wire.SagaDelivery.repeats_until:type_name -> google.protobuf.Timestamp
 	35,  // 174: ticketrail.gosdk.wire.SettleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
 	36,  // 175: ticketrail.gosdk.wire.SettleRequest.settlements:type_name -> ticketrail.gosdk.wire.Settlement
 	54,  // 176: ticketrail.gosdk.wire.SettleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
@@ -12758,38 +12851,38 @@ var file_ticketrail_gosdk_wire_proto_depIdxs = []int32{
 	35,  // 179: ticketrail.gosdk.wire.ExtendRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
 	98,  // 180: ticketrail.gosdk.wire.ExtendRequest.extensions:type_name -> ticketrail.gosdk.wire.Extension
 	54,  // 181: ticketrail.gosdk.wire.ExtendRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	154, // 182: ticketrail.gosdk.wire.Extension.lease:type_name -> google.protobuf.Duration
+	155, // 182: ticketrail.gosdk.wire.Extension.lease:type_name -> google.protobuf.Duration
 	60,  // 183: ticketrail.gosdk.wire.ExtendResponse.position:type_name -> ticketrail.gosdk.wire.Position
 	100, // 184: ticketrail.gosdk.wire.ExtendResponse.results:type_name -> ticketrail.gosdk.wire.ExtendResult
 	70,  // 185: ticketrail.gosdk.wire.ExtendResult.extended:type_name -> ticketrail.gosdk.wire.Extended
 	66,  // 186: ticketrail.gosdk.wire.ExtendResult.error:type_name -> ticketrail.gosdk.wire.ItemError
-	154, // 187: ticketrail.gosdk.wire.GetRequest.wait:type_name -> google.protobuf.Duration
+	155, // 187: ticketrail.gosdk.wire.GetRequest.wait:type_name -> google.protobuf.Duration
 	103, // 188: ticketrail.gosdk.wire.GetResponse.message:type_name -> ticketrail.gosdk.wire.MessageInfo
 	27,  // 189: ticketrail.gosdk.wire.GetResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
 	109, // 190: ticketrail.gosdk.wire.GetResponse.outcome:type_name -> ticketrail.gosdk.wire.Outcome
 	91,  // 191: ticketrail.gosdk.wire.MessageInfo.message:type_name -> ticketrail.gosdk.wire.Message
 	8,   // 192: ticketrail.gosdk.wire.MessageInfo.state:type_name -> ticketrail.gosdk.wire.MessageState
-	153, // 193: ticketrail.gosdk.wire.MessageInfo.available_at:type_name -> google.protobuf.Timestamp
+	154, // 193: ticketrail.gosdk.wire.MessageInfo.available_at:type_name -> google.protobuf.Timestamp
 	104, // 194: ticketrail.gosdk.wire.MessageInfo.lease:type_name -> ticketrail.gosdk.wire.Lease
 	105, // 195: ticketrail.gosdk.wire.MessageInfo.history:type_name -> ticketrail.gosdk.wire.Failure
-	153, // 196: ticketrail.gosdk.wire.MessageInfo.expires_at:type_name -> google.protobuf.Timestamp
+	154, // 196: ticketrail.gosdk.wire.MessageInfo.expires_at:type_name -> google.protobuf.Timestamp
 	45,  // 197: ticketrail.gosdk.wire.MessageInfo.retry:type_name -> ticketrail.gosdk.wire.RetryPolicy
 	94,  // 198: ticketrail.gosdk.wire.MessageInfo.saga:type_name -> ticketrail.gosdk.wire.SagaDelivery
 	106, // 199: ticketrail.gosdk.wire.MessageInfo.held_by:type_name -> ticketrail.gosdk.wire.HeldBy
-	153, // 200: ticketrail.gosdk.wire.MessageInfo.not_before:type_name -> google.protobuf.Timestamp
-	153, // 201: ticketrail.gosdk.wire.Lease.granted_at:type_name -> google.protobuf.Timestamp
-	154, // 202: ticketrail.gosdk.wire.Lease.remaining:type_name -> google.protobuf.Duration
-	153, // 203: ticketrail.gosdk.wire.Failure.started_at:type_name -> google.protobuf.Timestamp
-	153, // 204: ticketrail.gosdk.wire.Failure.failed_at:type_name -> google.protobuf.Timestamp
+	154, // 200: ticketrail.gosdk.wire.MessageInfo.not_before:type_name -> google.protobuf.Timestamp
+	154, // 201: ticketrail.gosdk.wire.Lease.granted_at:type_name -> google.protobuf.Timestamp
+	155, // 202: ticketrail.gosdk.wire.Lease.remaining:type_name -> google.protobuf.Duration
+	154, // 203: ticketrail.gosdk.wire.Failure.started_at:type_name -> google.protobuf.Timestamp
+	154, // 204: ticketrail.gosdk.wire.Failure.failed_at:type_name -> google.protobuf.Timestamp
 	9,   // 205: ticketrail.gosdk.wire.Failure.class:type_name -> ticketrail.gosdk.wire.FailureClass
 	21,  // 206: ticketrail.gosdk.wire.HeldBy.pause:type_name -> ticketrail.gosdk.wire.Pause
 	24,  // 207: ticketrail.gosdk.wire.HeldBy.limit:type_name -> ticketrail.gosdk.wire.DeliveryLimit
 	107, // 208: ticketrail.gosdk.wire.HeldBy.group:type_name -> ticketrail.gosdk.wire.EarlierMessage
 	108, // 209: ticketrail.gosdk.wire.HeldBy.key:type_name -> ticketrail.gosdk.wire.KeyHold
 	10,  // 210: ticketrail.gosdk.wire.KeyHold.reason:type_name -> ticketrail.gosdk.wire.KeyHoldReason
-	153, // 211: ticketrail.gosdk.wire.KeyHold.more_at:type_name -> google.protobuf.Timestamp
-	153, // 212: ticketrail.gosdk.wire.Outcome.finished_at:type_name -> google.protobuf.Timestamp
-	153, // 213: ticketrail.gosdk.wire.Outcome.kept_until:type_name -> google.protobuf.Timestamp
+	154, // 211: ticketrail.gosdk.wire.KeyHold.more_at:type_name -> google.protobuf.Timestamp
+	154, // 212: ticketrail.gosdk.wire.Outcome.finished_at:type_name -> google.protobuf.Timestamp
+	154, // 213: ticketrail.gosdk.wire.Outcome.kept_until:type_name -> google.protobuf.Timestamp
 	35,  // 214: ticketrail.gosdk.wire.CancelRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
 	48,  // 215: ticketrail.gosdk.wire.CancelRequest.messages:type_name -> ticketrail.gosdk.wire.MessageRef
 	54,  // 216: ticketrail.gosdk.wire.CancelRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
@@ -12801,79 +12894,80 @@ var file_ticketrail_gosdk_wire_proto_depIdxs = []int32{
 	60,  // 222: ticketrail.gosdk.wire.RescheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
 	79,  // 223: ticketrail.gosdk.wire.RescheduleResponse.results:type_name -> ticketrail.gosdk.wire.RescheduleResult
 	53,  // 224: ticketrail.gosdk.wire.GetSagaRequest.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	154, // 225: ticketrail.gosdk.wire.GetSagaRequest.wait:type_name -> google.protobuf.Duration
+	155, // 225: ticketrail.gosdk.wire.GetSagaRequest.wait:type_name -> google.protobuf.Duration
 	116, // 226: ticketrail.gosdk.wire.GetSagaResponse.saga:type_name -> ticketrail.gosdk.wire.Saga
 	27,  // 227: ticketrail.gosdk.wire.GetSagaResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	122, // 228: ticketrail.gosdk.wire.GetSagaResponse.items:type_name -> ticketrail.gosdk.wire.SagaItem
+	123, // 228: ticketrail.gosdk.wire.GetSagaResponse.items:type_name -> ticketrail.gosdk.wire.SagaItem
 	53,  // 229: ticketrail.gosdk.wire.Saga.key:type_name -> ticketrail.gosdk.wire.SagaKey
 	7,   // 230: ticketrail.gosdk.wire.Saga.phase:type_name -> ticketrail.gosdk.wire.SagaPhase
-	153, // 231: ticketrail.gosdk.wire.Saga.started_at:type_name -> google.protobuf.Timestamp
-	153, // 232: ticketrail.gosdk.wire.Saga.phase_since:type_name -> google.protobuf.Timestamp
-	153, // 233: ticketrail.gosdk.wire.Saga.deadline:type_name -> google.protobuf.Timestamp
+	154, // 231: ticketrail.gosdk.wire.Saga.started_at:type_name -> google.protobuf.Timestamp
+	154, // 232: ticketrail.gosdk.wire.Saga.phase_since:type_name -> google.protobuf.Timestamp
+	154, // 233: ticketrail.gosdk.wire.Saga.deadline:type_name -> google.protobuf.Timestamp
 	117, // 234: ticketrail.gosdk.wire.Saga.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
 	120, // 235: ticketrail.gosdk.wire.Saga.events:type_name -> ticketrail.gosdk.wire.SagaEvent
-	152, // 236: ticketrail.gosdk.wire.Saga.headers:type_name -> ticketrail.gosdk.wire.Saga.HeadersEntry
+	153, // 236: ticketrail.gosdk.wire.Saga.headers:type_name -> ticketrail.gosdk.wire.Saga.HeadersEntry
 	117, // 237: ticketrail.gosdk.wire.Saga.current:type_name -> ticketrail.gosdk.wire.SagaStepStatus
 	121, // 238: ticketrail.gosdk.wire.Saga.failure:type_name -> ticketrail.gosdk.wire.SagaFailure
-	11,  // 239: ticketrail.gosdk.wire.SagaStepStatus.state:type_name -> ticketrail.gosdk.wire.SagaStepState
-	153, // 240: ticketrail.gosdk.wire.SagaStepStatus.since:type_name -> google.protobuf.Timestamp
-	154, // 241: ticketrail.gosdk.wire.SagaStepStatus.window_remaining:type_name -> google.protobuf.Duration
-	153, // 242: ticketrail.gosdk.wire.SagaStepStatus.wait_until:type_name -> google.protobuf.Timestamp
-	105, // 243: ticketrail.gosdk.wire.SagaStepStatus.last_failure:type_name -> ticketrail.gosdk.wire.Failure
-	153, // 244: ticketrail.gosdk.wire.SagaStepStatus.next_attempt_at:type_name -> google.protobuf.Timestamp
-	104, // 245: ticketrail.gosdk.wire.SagaStepStatus.lease:type_name -> ticketrail.gosdk.wire.Lease
-	118, // 246: ticketrail.gosdk.wire.SagaStepStatus.past:type_name -> ticketrail.gosdk.wire.SagaPastAttempts
-	119, // 247: ticketrail.gosdk.wire.SagaStepStatus.items:type_name -> ticketrail.gosdk.wire.SagaItems
-	108, // 248: ticketrail.gosdk.wire.SagaStepStatus.key_hold:type_name -> ticketrail.gosdk.wire.KeyHold
-	105, // 249: ticketrail.gosdk.wire.SagaPastAttempts.last_failure:type_name -> ticketrail.gosdk.wire.Failure
-	105, // 250: ticketrail.gosdk.wire.SagaPastAttempts.in_doubt:type_name -> ticketrail.gosdk.wire.Failure
-	117, // 251: ticketrail.gosdk.wire.SagaItems.open:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	153, // 252: ticketrail.gosdk.wire.SagaEvent.at:type_name -> google.protobuf.Timestamp
-	117, // 253: ticketrail.gosdk.wire.SagaItem.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
-	35,  // 254: ticketrail.gosdk.wire.PutScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	124, // 255: ticketrail.gosdk.wire.PutScheduleRequest.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
-	12,  // 256: ticketrail.gosdk.wire.ScheduleSettings.overlap:type_name -> ticketrail.gosdk.wire.Overlap
-	153, // 257: ticketrail.gosdk.wire.ScheduleSettings.start:type_name -> google.protobuf.Timestamp
-	153, // 258: ticketrail.gosdk.wire.ScheduleSettings.end:type_name -> google.protobuf.Timestamp
-	43,  // 259: ticketrail.gosdk.wire.ScheduleSettings.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
-	46,  // 260: ticketrail.gosdk.wire.ScheduleSettings.publish:type_name -> ticketrail.gosdk.wire.Publish
-	125, // 261: ticketrail.gosdk.wire.ScheduleSettings.saga:type_name -> ticketrail.gosdk.wire.ScheduledSaga
-	60,  // 262: ticketrail.gosdk.wire.PutScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	153, // 263: ticketrail.gosdk.wire.PutScheduleResponse.next_runs:type_name -> google.protobuf.Timestamp
-	129, // 264: ticketrail.gosdk.wire.GetScheduleResponse.schedule:type_name -> ticketrail.gosdk.wire.ScheduleInfo
-	27,  // 265: ticketrail.gosdk.wire.GetScheduleResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	124, // 266: ticketrail.gosdk.wire.ScheduleInfo.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
-	153, // 267: ticketrail.gosdk.wire.ScheduleInfo.created_at:type_name -> google.protobuf.Timestamp
-	21,  // 268: ticketrail.gosdk.wire.ScheduleInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
-	153, // 269: ticketrail.gosdk.wire.ScheduleInfo.next_runs:type_name -> google.protobuf.Timestamp
-	130, // 270: ticketrail.gosdk.wire.ScheduleInfo.runs:type_name -> ticketrail.gosdk.wire.ScheduleRun
-	153, // 271: ticketrail.gosdk.wire.ScheduleRun.planned_at:type_name -> google.protobuf.Timestamp
-	13,  // 272: ticketrail.gosdk.wire.ScheduleRun.outcome:type_name -> ticketrail.gosdk.wire.RunOutcome
-	153, // 273: ticketrail.gosdk.wire.ScheduleRun.at:type_name -> google.protobuf.Timestamp
-	53,  // 274: ticketrail.gosdk.wire.ScheduleRun.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	129, // 275: ticketrail.gosdk.wire.ListSchedulesResponse.schedules:type_name -> ticketrail.gosdk.wire.ScheduleInfo
-	27,  // 276: ticketrail.gosdk.wire.ListSchedulesResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
-	35,  // 277: ticketrail.gosdk.wire.PauseScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	21,  // 278: ticketrail.gosdk.wire.PauseScheduleRequest.pause:type_name -> ticketrail.gosdk.wire.Pause
-	60,  // 279: ticketrail.gosdk.wire.PauseScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	35,  // 280: ticketrail.gosdk.wire.ResumeScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	60,  // 281: ticketrail.gosdk.wire.ResumeScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	35,  // 282: ticketrail.gosdk.wire.TriggerScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	60,  // 283: ticketrail.gosdk.wire.TriggerScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	153, // 284: ticketrail.gosdk.wire.TriggerScheduleResponse.planned_at:type_name -> google.protobuf.Timestamp
-	53,  // 285: ticketrail.gosdk.wire.TriggerScheduleResponse.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	35,  // 286: ticketrail.gosdk.wire.DeleteScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	60,  // 287: ticketrail.gosdk.wire.DeleteScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	35,  // 288: ticketrail.gosdk.wire.PublishRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	47,  // 289: ticketrail.gosdk.wire.PublishRequest.events:type_name -> ticketrail.gosdk.wire.NewEvent
-	54,  // 290: ticketrail.gosdk.wire.PublishRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	60,  // 291: ticketrail.gosdk.wire.PublishResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	74,  // 292: ticketrail.gosdk.wire.PublishResponse.results:type_name -> ticketrail.gosdk.wire.PublishResult
-	293, // [293:293] is the sub-list for method output_type
-	293, // [293:293] is the sub-list for method input_type
-	293, // [293:293] is the sub-list for extension type_name
-	293, // [293:293] is the sub-list for extension extendee
-	0,   // [0:293] is the sub-list for field type_name
+	122, // 239: ticketrail.gosdk.wire.Saga.search_gaps:type_name -> ticketrail.gosdk.wire.SagaSearchGap
+	11,  // 240: ticketrail.gosdk.wire.SagaStepStatus.state:type_name -> ticketrail.gosdk.wire.SagaStepState
+	154, // 241: ticketrail.gosdk.wire.SagaStepStatus.since:type_name -> google.protobuf.Timestamp
+	155, // 242: ticketrail.gosdk.wire.SagaStepStatus.window_remaining:type_name -> google.protobuf.Duration
+	154, // 243: ticketrail.gosdk.wire.SagaStepStatus.wait_until:type_name -> google.protobuf.Timestamp
+	105, // 244: ticketrail.gosdk.wire.SagaStepStatus.last_failure:type_name -> ticketrail.gosdk.wire.Failure
+	154, // 245: ticketrail.gosdk.wire.SagaStepStatus.next_attempt_at:type_name -> google.protobuf.Timestamp
+	104, // 246: ticketrail.gosdk.wire.SagaStepStatus.lease:type_name -> ticketrail.gosdk.wire.Lease
+	118, // 247: ticketrail.gosdk.wire.SagaStepStatus.past:type_name -> ticketrail.gosdk.wire.SagaPastAttempts
+	119, // 248: ticketrail.gosdk.wire.SagaStepStatus.items:type_name -> ticketrail.gosdk.wire.SagaItems
+	108, // 249: ticketrail.gosdk.wire.SagaStepStatus.key_hold:type_name -> ticketrail.gosdk.wire.KeyHold
+	105, // 250: ticketrail.gosdk.wire.SagaPastAttempts.last_failure:type_name -> ticketrail.gosdk.wire.Failure
+	105, // 251: ticketrail.gosdk.wire.SagaPastAttempts.in_doubt:type_name -> ticketrail.gosdk.wire.Failure
+	117, // 252: ticketrail.gosdk.wire.SagaItems.open:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	154, // 253: ticketrail.gosdk.wire.SagaEvent.at:type_name -> google.protobuf.Timestamp
+	117, // 254: ticketrail.gosdk.wire.SagaItem.steps:type_name -> ticketrail.gosdk.wire.SagaStepStatus
+	35,  // 255: ticketrail.gosdk.wire.PutScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	125, // 256: ticketrail.gosdk.wire.PutScheduleRequest.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
+	12,  // 257: ticketrail.gosdk.wire.ScheduleSettings.overlap:type_name -> ticketrail.gosdk.wire.Overlap
+	154, // 258: ticketrail.gosdk.wire.ScheduleSettings.start:type_name -> google.protobuf.Timestamp
+	154, // 259: ticketrail.gosdk.wire.ScheduleSettings.end:type_name -> google.protobuf.Timestamp
+	43,  // 260: ticketrail.gosdk.wire.ScheduleSettings.enqueue:type_name -> ticketrail.gosdk.wire.Enqueue
+	46,  // 261: ticketrail.gosdk.wire.ScheduleSettings.publish:type_name -> ticketrail.gosdk.wire.Publish
+	126, // 262: ticketrail.gosdk.wire.ScheduleSettings.saga:type_name -> ticketrail.gosdk.wire.ScheduledSaga
+	60,  // 263: ticketrail.gosdk.wire.PutScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	154, // 264: ticketrail.gosdk.wire.PutScheduleResponse.next_runs:type_name -> google.protobuf.Timestamp
+	130, // 265: ticketrail.gosdk.wire.GetScheduleResponse.schedule:type_name -> ticketrail.gosdk.wire.ScheduleInfo
+	27,  // 266: ticketrail.gosdk.wire.GetScheduleResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	125, // 267: ticketrail.gosdk.wire.ScheduleInfo.settings:type_name -> ticketrail.gosdk.wire.ScheduleSettings
+	154, // 268: ticketrail.gosdk.wire.ScheduleInfo.created_at:type_name -> google.protobuf.Timestamp
+	21,  // 269: ticketrail.gosdk.wire.ScheduleInfo.pause:type_name -> ticketrail.gosdk.wire.Pause
+	154, // 270: ticketrail.gosdk.wire.ScheduleInfo.next_runs:type_name -> google.protobuf.Timestamp
+	131, // 271: ticketrail.gosdk.wire.ScheduleInfo.runs:type_name -> ticketrail.gosdk.wire.ScheduleRun
+	154, // 272: ticketrail.gosdk.wire.ScheduleRun.planned_at:type_name -> google.protobuf.Timestamp
+	13,  // 273: ticketrail.gosdk.wire.ScheduleRun.outcome:type_name -> ticketrail.gosdk.wire.RunOutcome
+	154, // 274: ticketrail.gosdk.wire.ScheduleRun.at:type_name -> google.protobuf.Timestamp
+	53,  // 275: ticketrail.gosdk.wire.ScheduleRun.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	130, // 276: ticketrail.gosdk.wire.ListSchedulesResponse.schedules:type_name -> ticketrail.gosdk.wire.ScheduleInfo
+	27,  // 277: ticketrail.gosdk.wire.ListSchedulesResponse.origin:type_name -> ticketrail.gosdk.wire.Origin
+	35,  // 278: ticketrail.gosdk.wire.PauseScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	21,  // 279: ticketrail.gosdk.wire.PauseScheduleRequest.pause:type_name -> ticketrail.gosdk.wire.Pause
+	60,  // 280: ticketrail.gosdk.wire.PauseScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	35,  // 281: ticketrail.gosdk.wire.ResumeScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	60,  // 282: ticketrail.gosdk.wire.ResumeScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	35,  // 283: ticketrail.gosdk.wire.TriggerScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	60,  // 284: ticketrail.gosdk.wire.TriggerScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	154, // 285: ticketrail.gosdk.wire.TriggerScheduleResponse.planned_at:type_name -> google.protobuf.Timestamp
+	53,  // 286: ticketrail.gosdk.wire.TriggerScheduleResponse.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	35,  // 287: ticketrail.gosdk.wire.DeleteScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	60,  // 288: ticketrail.gosdk.wire.DeleteScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	35,  // 289: ticketrail.gosdk.wire.PublishRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	47,  // 290: ticketrail.gosdk.wire.PublishRequest.events:type_name -> ticketrail.gosdk.wire.NewEvent
+	54,  // 291: ticketrail.gosdk.wire.PublishRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	60,  // 292: ticketrail.gosdk.wire.PublishResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	74,  // 293: ticketrail.gosdk.wire.PublishResponse.results:type_name -> ticketrail.gosdk.wire.PublishResult
+	294, // [294:294] is the sub-list for method output_type
+	294, // [294:294] is the sub-list for method input_type
+	294, // [294:294] is the sub-list for extension type_name
+	294, // [294:294] is the sub-list for extension extendee
+	0,   // [0:294] is the sub-list for field type_name
 }
 
 func init() { file_ticketrail_gosdk_wire_proto_init() }
@@ -12968,7 +13062,7 @@ func file_ticketrail_gosdk_wire_proto_init() {
 	file_ticketrail_gosdk_wire_proto_msgTypes[100].OneofWrappers = []any{}
 	file_ticketrail_gosdk_wire_proto_msgTypes[101].OneofWrappers = []any{}
 	file_ticketrail_gosdk_wire_proto_msgTypes[102].OneofWrappers = []any{}
-	file_ticketrail_gosdk_wire_proto_msgTypes[110].OneofWrappers = []any{
+	file_ticketrail_gosdk_wire_proto_msgTypes[111].OneofWrappers = []any{
 		(*ScheduleSettings_Enqueue)(nil),
 		(*ScheduleSettings_Publish)(nil),
 		(*ScheduleSettings_Saga)(nil),
@@ -12979,7 +13073,7 @@ func file_ticketrail_gosdk_wire_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_ticketrail_gosdk_wire_proto_rawDesc), len(file_ticketrail_gosdk_wire_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   139,
+			NumMessages:   140,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

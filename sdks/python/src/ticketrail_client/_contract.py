@@ -3,6 +3,7 @@
 - A call whose step is undone, or is being undone, is refused.
 - The undo of a step that was never called succeeds, and is recorded, so that a late call is refused.
 - The undo of a call that did not end finds out what became of it, or waits until it cannot have an effect any more.
+- An undo that a migration has added or moved believes its saga, unless the inbox knows of an effect or of an undo.
 """
 
 from __future__ import annotations
@@ -72,11 +73,15 @@ def _or_pruned(call: Call, record: Record | None, now: datetime) -> Record | Non
 
 
 def _begin_undo(call: Call, record: Record | None, now: datetime) -> Record:
-    skipped = timedelta(seconds=_time.from_wire(call._job.delivery.saga.skipped))
+    saga = call._job.delivery.saga
+    if saga.new_undo:
+        known = None if saga.step_unknown else encode((saga.outputs.get(saga.step, b""), None))
+        record = _inbox.or_assumed(known, record, now)
+    skipped = timedelta(seconds=_time.from_wire(saga.skipped))
     return _inbox.begin_undo(call.task.receive_count, _or_pruned(call, record, now), now + skipped)
 
 
-async def begin_undo(store: Store, timeout: float, call: Call, ask: Function | None) -> Result | None:
+async def begin_undo(store: Store, timeout: float, call: Call, ask: Function | None, *, in_transaction: bool) -> Result | None:
     """Bars all further calls of the step. Returns the result for the ack if there is nothing to undo."""
     record = await _owner.change_own(store, call, partial(_begin_undo, call))
     if record.undoing_since is None:
@@ -99,7 +104,16 @@ async def begin_undo(store: Store, timeout: float, call: Call, ask: Function | N
     if left > 0:
         text = f"expected the call to have ended, but it may still take effect for {left:.1f} s"
         raise RetryError("CALL_OPEN", text, delay=max(left, 0.1))
-    return None if ask is None else await end_undo(store, call, NOTHING)
+    if ask is not None:
+        return await end_undo(store, call, NOTHING)
+    # Such a handler counts on the inbox to know, and would undo what may never have happened.
+    if in_transaction and call._job.delivery.saga.step_unknown:
+        raise PermanentError(
+            "NO_RECORD",
+            f"expected a record of how {call.step} ended, but it gave no answer and its undo comes from a migration; "
+            "check whether it took effect, undo that by hand, and complete the undo",
+        )
+    return None
 
 
 async def undo(store: Store, timeout: float, call: Call, handler: Callable[[], Awaitable[Result]]) -> Result:

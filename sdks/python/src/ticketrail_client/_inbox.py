@@ -66,6 +66,16 @@ def or_pruned(started_at: datetime | None, record: Record | None, now: datetime)
     return record
 
 
+def or_assumed(known: bytes | None, record: Record | None, now: datetime) -> Record:
+    """The record that an undo goes by if its step may have used another inbox. A missing or failed one is no proof then.
+
+    `known` is the step's result as its saga has it, or None if the step ended without an answer.
+    """
+    if record is None or record.state == "failed":
+        return Record("begun" if known is None else "done", record.epoch if record else 0, now, result=known)
+    return record
+
+
 def begin_undo(receive_count: int, record: Record | None, now: datetime) -> Record:
     epoch = _next_epoch(record, receive_count)
     if record is None or record.state in ("failed", "undone"):

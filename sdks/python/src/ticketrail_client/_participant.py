@@ -111,7 +111,7 @@ class BaseParticipant(BaseWorker):
         handle = partial(handler.handle, job, call)
         if not call.undo:
             return await _contract.step(store, job.timeout, call, handle)
-        ended = await _contract.begin_undo(store, job.timeout, call, ask)
+        ended = await _contract.begin_undo(store, job.timeout, call, ask, in_transaction=False)
         return ended or await _contract.undo(store, job.timeout, call, handle)
 
     async def _in_transaction(self, inbox: SqlInbox, handler: Handler, ask: Function | None, job: Job) -> Result:
@@ -120,7 +120,7 @@ class BaseParticipant(BaseWorker):
         begun = Call(job)
         # That calls are refused must last, even if the undo's handler fails. So it is a transaction of its own.
         apart = partial(inbox._change, is_async=handler.is_async)
-        if begun.undo and (ended := await _contract.begin_undo(apart, job.timeout, begun, ask)):
+        if begun.undo and (ended := await _contract.begin_undo(apart, job.timeout, begun, ask, in_transaction=True)):
             return ended
 
         async def work(db: Transaction) -> Result:

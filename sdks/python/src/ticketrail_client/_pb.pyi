@@ -472,6 +472,8 @@ class SagaDelivery(_Message):
     repeats_until: Timestamp
     input_checksum: int
     check: bool
+    new_undo: bool
+    step_unknown: bool
     def __init__(
         self,
         *,
@@ -486,6 +488,8 @@ class SagaDelivery(_Message):
         repeats_until: Timestamp | None = ...,
         input_checksum: int | None = ...,
         check: bool | None = ...,
+        new_undo: bool | None = ...,
+        step_unknown: bool | None = ...,
     ) -> None: ...
 
 class SagaKey(_Message):
@@ -1214,6 +1218,8 @@ class Saga(_Message):
     failure: SagaFailure
     marked: bool
     halted_by: str
+    payload_search_keys: MutableSequence[str]
+    search_gaps: MutableSequence[SagaSearchGap]
     def __init__(
         self,
         *,
@@ -1241,7 +1247,14 @@ class Saga(_Message):
         failure: SagaFailure | None = ...,
         marked: bool | None = ...,
         halted_by: str | None = ...,
+        payload_search_keys: Iterable[str] | None = ...,
+        search_gaps: Iterable[SagaSearchGap] | None = ...,
     ) -> None: ...
+
+class SagaSearchGap(_Message):
+    path: str
+    reason: str
+    def __init__(self, *, path: str | None = ..., reason: str | None = ...) -> None: ...
 
 class SagaFailure(_Message):
     step: str

@@ -35,6 +35,8 @@ export function deliveredOf(delivery: Delivery, serial: number): Delivered {
       repeatsUntil: toMs(saga.repeatsUntil),
       inputChecksum: saga.inputChecksum,
       skipped: toMs(saga.skipped),
+      newUndo: saga.newUndo,
+      stepUnknown: saga.stepUnknown,
     },
     task: {
       id,

@@ -11,7 +11,7 @@ import { afterWork, OUTPUT_MAX } from "../worker/verdict.js";
 import { callOf, keyOf, type Attempt, type Call } from "./call.js";
 import { changeOwn } from "./owner.js";
 import * as record from "./record.js";
-import type { Store, Transition } from "./record.js";
+import type { State, Store, Transition } from "./record.js";
 
 /** The most that an inbox keeps of an output and its commit. */
 const RESULT_MAX = 1 << 20;
@@ -93,10 +93,17 @@ export class Contract {
   }
 
   /** Bars all further calls, and finds out whether there is something to undo. It throws if that cannot be known yet. */
-  async beginUndo(store: Store, ask: ((call: Call) => boolean | Promise<boolean>) | undefined): Promise<Call | undefined> {
-    const { startedAt, skipped = 0 } = this.job.sagaTimes;
+  async beginUndo(
+    store: Store,
+    ask: ((call: Call) => boolean | Promise<boolean>) | undefined,
+    { inTransaction = false } = {},
+  ): Promise<Call | undefined> {
+    const { startedAt, skipped = 0, stepUnknown } = this.job.sagaTimes;
+    const assumed = this.#assumedState();
     const begin = record.beginUndo(this.job.task.receiveCount);
-    const toUndo = await this.#changeOwn(store, (found, time) => begin(record.orPruned(found, startedAt, time), time + skipped));
+    const toUndo = await this.#changeOwn(store, (found, time) =>
+      begin(record.orPruned(record.orAssumed(found, assumed, time), startedAt, time), time + skipped),
+    );
     if (toUndo.is === "nothing") return undefined;
     const { epoch } = toUndo;
     if (toUndo.is === "call") return this.#callOf({ epoch, ownOutput: decodeResult(toUndo.result).output });
@@ -114,7 +121,16 @@ export class Contract {
       const text = `expected the call to have ended, but it may still take effect for ${leftMs} ms`;
       throw TaskError.retry("CALL_OPEN", text, { delayMs: Math.max(leftMs, LEAST_MS) });
     }
-    return ask ? undefined : call;
+    if (ask) return undefined;
+    // Such a handler counts on the inbox to know, and would undo what may never have happened.
+    if (inTransaction && stepUnknown) {
+      throw TaskError.permanent(
+        "NO_RECORD",
+        `expected a record of how ${this.saga.step} ended, but it gave no answer and its undo comes from a migration; ` +
+          "check whether it took effect, undo that by hand, and complete the undo",
+      );
+    }
+    return call;
   }
 
   /** Whether there is still something to undo. In a transaction, this locks the record. */
@@ -134,6 +150,14 @@ export class Contract {
     const first = await store.change(keyOf(this.saga, "undo", this.#origin), record.succeed(encoded));
     await store.change(this.#key, record.endUndo);
     return decodeResult(first ?? new Uint8Array());
+  }
+
+  /** What the saga knows of a step whose undo a migration has added or moved; `undefined` for any other undo. */
+  #assumedState(): State | undefined {
+    const { newUndo, stepUnknown } = this.job.sagaTimes;
+    if (!newUndo) return undefined;
+    if (stepUnknown) return { name: "begun", repeated: true };
+    return { name: "done", result: encodeResult({ output: this.saga.outputs.get(this.saga.step) ?? NOTHING.output }) };
   }
 
   /** Finds this saga's keys, and changes the record of its step. */

@@ -98,7 +98,7 @@ export class Participant<Db = never> {
     this.#inTransaction.undo.add(queue);
     return this.#add(queue, "undo", async (job, contract) => {
       // Calls must stay refused even if the handler fails. So this is a transaction of its own.
-      const call = await contract.beginUndo(inbox, options.ask);
+      const call = await contract.beginUndo(inbox, options.ask, { inTransaction: true });
       if (!call) return contract.endUndo(inbox);
       return inbox.transactFor(job, this.#timeoutMs, async (transaction, leftMs) => {
         // Two workers may have come this far.

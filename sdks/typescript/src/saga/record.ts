@@ -88,6 +88,12 @@ export function orPruned(record: StepRecord | undefined, startedAt: number | und
   return record ?? (isOld ? { state: { name: "begun", repeated: true }, epoch: 0, changedAt: now } : undefined);
 }
 
+/** The record that an undo goes by if its step may have used another inbox. One that is missing or has failed is no proof then. */
+export function orAssumed(record: StepRecord | undefined, assumed: State | undefined, now: number): StepRecord | undefined {
+  const isNoProof = !record || record.state.name === "failed";
+  return assumed && isNoProof ? { state: assumed, epoch: record?.epoch ?? 0, changedAt: now } : record;
+}
+
 /** A worker wants to undo the step. If there is nothing to undo, a late call must still find the record. */
 export function beginUndo(receiveCount: number): Transition<ToUndo> {
   return (record, now) => {

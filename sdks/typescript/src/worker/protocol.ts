@@ -37,7 +37,7 @@ export function claim(claims: Int32Array, index: number): boolean {
   return Atomics.exchange(claims, index, 1) === 0;
 }
 
-/** The times that come with the message of a saga, in milliseconds. A server before 0.4.0 gives none. */
+/** What a message says about the past of its saga, with times in milliseconds. A server before 0.4.0 says nothing. */
 export interface SagaTimes {
   startedAt?: number | undefined;
   /** Set for a start that was resent after a restore: it repeats a saga that started at this time or later. */
@@ -47,6 +47,10 @@ export interface SagaTimes {
   inputChecksum?: number | undefined;
   /** How much time a test server has skipped. */
   skipped?: number | undefined;
+  /** A migration has added this undo, or moved it here. Its step may have used another inbox, or none. */
+  newUndo?: boolean | undefined;
+  /** With `newUndo`: the step ended without an answer. Otherwise it is done. */
+  stepUnknown?: boolean | undefined;
 }
 
 /** A received message. */

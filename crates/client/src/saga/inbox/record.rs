@@ -133,6 +133,17 @@ pub(in crate::saga) fn or_pruned(
     record.or(is_old.then_some(Record { state: State::Begun { repeated: true }, epoch: 0, changed_at: now }))
 }
 
+/// The record that an undo goes by if its step may have used another inbox. One that is missing or has failed is no proof then, and
+/// gives way to the `assumed` state.
+pub(in crate::saga) fn or_assumed(record: Option<Record>, assumed: Option<State>, now: SystemTime) -> Option<Record> {
+    match assumed {
+        Some(state) if record.as_ref().is_none_or(|record| record.state == State::Failed) => {
+            Some(Record { state, epoch: record.map_or(0, |record| record.epoch), changed_at: now })
+        }
+        Some(_) | None => record,
+    }
+}
+
 /// A worker wants to undo the step. What this inbox does not know was not done by its participant: nothing is to be undone, and
 /// a late call must find that out.
 pub(in crate::saga) fn begin_undo(record: Option<Record>, receive_count: u32, now: SystemTime) -> (Record, ToUndo) {
@@ -263,6 +274,16 @@ mod tests {
         let late = NOW + LONGEST_KEPT + Duration::from_secs(1);
         assert_eq!(undo(Some(NOW), late), ToUndo::InDoubt { epoch: 1, refused_for: Duration::ZERO });
         assert_eq!([undo(Some(NOW), NOW + LONGEST_KEPT), undo(None, late)], [ToUndo::Nothing, ToUndo::Nothing]);
+    }
+
+    #[test]
+    fn only_a_record_that_is_missing_or_has_failed_gives_way_to_an_assumed_state() {
+        let undo = |record| begin_undo(or_assumed(record, Some(State::Done { result: "told".into() }), NOW), 1, NOW).1;
+        assert_eq!(undo(None), ToUndo::Call { epoch: 1, result: "told".into() });
+        assert_eq!(undo(record(State::Failed)), ToUndo::Call { epoch: 5, result: "told".into() });
+        assert_eq!(undo(record(done())), ToUndo::Call { epoch: 5, result: "held".into() });
+        assert_eq!(undo(record(State::Undone)), ToUndo::Nothing);
+        assert_eq!(or_assumed(record(State::Failed), None, NOW), record(State::Failed));
     }
 
     #[test]

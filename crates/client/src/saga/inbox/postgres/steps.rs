@@ -36,6 +36,9 @@ impl Participant<PostgresInbox> {
     }
 
     /// As [`Participant::undo`], but the handler's changes in the database and the record of the undo are one transaction.
+    ///
+    /// If a migration has added or moved the undo, and its step ended without an answer, it is rejected with the code `NO_RECORD`
+    /// where it would run in doubt.
     pub fn undo_in_transaction<T, H, F, O>(mut self, queue: impl Into<String>, handler: H) -> Self
     where
         T: DeserializeOwned + Send + 'static,
@@ -50,7 +53,7 @@ impl Participant<PostgresInbox> {
             let (handler, timeout) = (Arc::clone(&handler), shared.timeout);
             Box::pin(async move {
                 // That calls are refused must last, also if the handler fails. So it is a transaction of its own.
-                let call = match shared.begin_undo(call).await? {
+                let call = match shared.begin_undo(call, true).await? {
                     ControlFlow::Continue(call) => call,
                     ControlFlow::Break(output) => return Ok(output),
                 };

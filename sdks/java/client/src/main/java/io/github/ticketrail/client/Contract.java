@@ -18,6 +18,7 @@ import org.jspecify.annotations.Nullable;
  *   <li>A call whose step is undone, or is being undone, is refused.
  *   <li>The undo of a step that was never called succeeds, and is recorded, so that a late call is refused.
  *   <li>The undo of a call that did not end finds out what became of it, or waits until it cannot have an effect any more.
+ *   <li>An undo that a migration has added or moved believes its saga, unless the inbox knows of an effect or of an undo.
  * </ul>
  */
 record Contract(Inbox inbox, Duration timeout, Map<String, AskHandler> asks) {
@@ -104,13 +105,22 @@ record Contract(Inbox inbox, Duration timeout, Map<String, AskHandler> asks) {
         return work.hasStartedAt() ? Wire.instant(work.getStartedAt()) : null;
     }
 
+    /** The record that an undo goes by. */
+    private static StepRecord toUndo(SagaDelivery saga, StepRecord found, Instant now) {
+        var work = saga.task.delivery.getSaga();
+        if (!work.getNewUndo()) {
+            return found.orPruned(startOf(saga), now);
+        }
+        ByteString output = work.getOutputsOrDefault(saga.step(), ByteString.EMPTY);
+        return found.orAssumed(work.getStepUnknown() ? null : Verdict.ack(output, null).toResult(true), now);
+    }
+
     /** Bars all further calls of a step, and undoes what there is to undo. */
     Verdict undo(SagaDelivery saga, Step<?> step) {
-        Instant startedAt = startOf(saga);
         long skipped = Wire.nanos(saga.task.delivery.getSaga().getSkipped());
         // That calls are refused must last even if the handler fails. So this is never in the handler's transaction.
         StepRecord.Changed begun = Owner.changeOwn(inbox::change, saga,
-                (before, now) -> before.orPruned(startedAt, now).beginUndo(saga.task.receiveCount(), now.plusNanos(skipped)));
+                (before, now) -> toUndo(saga, before, now).beginUndo(saga.task.receiveCount(), now.plusNanos(skipped)));
         StepRecord record = begun.record();
         if (record.state() == State.UNDONE) {
             return firstResult(inbox::change, saga, Verdict.DONE);
@@ -123,6 +133,12 @@ record Contract(Inbox inbox, Duration timeout, Map<String, AskHandler> asks) {
         ByteString output = forward.settlement().getAck().getOutput();
         Supplier<Call> call = () -> new Call(saga.task, record.epoch(), effect == Effect.IN_DOUBT, output, deadline());
         if (step instanceof InTransaction<?> own) {
+            // Such a handler counts on the inbox to know, and would undo what may never have happened.
+            if (effect == Effect.IN_DOUBT && saga.task.delivery.getSaga().getStepUnknown()) {
+                throw TaskException.permanent("NO_RECORD", "expected a record of how " + saga.step()
+                        + " ended, but it gave no answer and its undo comes from a migration; "
+                        + "check whether it took effect, undo that by hand, and complete the undo");
+            }
             // Two workers may have come this far. The second one waits for the lock, and finds the step undone.
             return own.transactions.run(saga.task, timeout, db -> {
                 boolean isOpen = db.change(saga.forwardKey(), StepRecord::touch).record().state() == State.UNDOING;

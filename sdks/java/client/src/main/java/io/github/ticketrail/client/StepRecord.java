@@ -74,6 +74,18 @@ record StepRecord(
         return isInDoubt ? new StepRecord(State.BEGUN, true, 0, null, null, now) : this;
     }
 
+    /**
+     * The record that an undo goes by if its step may have used another inbox. One that is missing or has failed is no proof then.
+     *
+     * @param known the step's result as its saga has it; null if the step ended without an answer
+     */
+    StepRecord orAssumed(@Nullable ByteString known, Instant now) {
+        return switch (state) {
+            case NEW, FAILED -> new StepRecord(known == null ? State.BEGUN : State.DONE, false, epoch, known, null, now);
+            case BEGUN, DONE, UNDOING, UNDONE -> this;
+        };
+    }
+
     /** A worker wants to undo the step. From now on, calls are refused, even if none was made. */
     StepRecord beginUndo(int receiveCount, Instant now) {
         long next = nextEpoch(receiveCount);

@@ -25,7 +25,7 @@ record Verdict(Settlement settlement, @Nullable CommitRequest commit) {
     private static final int UNDO_RESULT_BYTES = 16 << 20;
     private static final Duration LONGEST_DELAY = Duration.ofDays(366);
 
-    private static Verdict ack(ByteString output, @Nullable CommitRequest commit) {
+    static Verdict ack(ByteString output, @Nullable CommitRequest commit) {
         return new Verdict(Settlement.newBuilder().setAck(Ack.newBuilder().setOutput(output)).build(), commit);
     }
 

@@ -73,6 +73,16 @@ class OwnerTest {
     }
 
     @Test
+    void anUndoFromAMigrationRunsOnceWithoutARecord() {
+        var undo = saga(first).setUndo(true).setNewUndo(true);
+        assertTrue(run(undo).hasAck());
+        assertTrue(run(undo).hasAck());
+        assertEquals("STEP_UNDONE", run(saga(first)).getReject().getCode());
+        assertEquals(List.of("default|order|pay|undo|o-1 of default|order|pay|do|o-1"), keys);
+        assertEquals("CALL_OPEN", run(saga(second).setUndo(true).setNewUndo(true).setStepUnknown(true)).getRetry().getCode());
+    }
+
+    @Test
     void anUndoWhoseRecordMayBePrunedIsInDoubtUntilItsTimeIsSkipped() {
         var undo = saga(Instant.now().minus(Duration.ofDays(401))).setUndo(true);
         assertEquals("CALL_OPEN", run(undo).getRetry().getCode());
