@@ -33,8 +33,30 @@ pub(crate) struct Hits {
     pub(crate) more: bool,
 }
 
+impl Hits {
+    /// Whether nothing was found.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.sagas.is_empty() && self.messages.is_empty() && self.finished.is_empty() && self.named.is_empty()
+    }
+}
+
+/// Finds what belongs to a text as it was typed, or else without the spaces around it: a key may have those, but so has much that
+/// is pasted. Returns the text that was searched last.
+pub(crate) async fn find<'t>(look: &Look, typed: &'t str) -> Result<(&'t str, Hits), Error> {
+    let trimmed = typed.trim();
+    if trimmed != typed {
+        match exactly(look, typed).await {
+            Ok(hits) if !hits.is_empty() => return Ok((typed, hits)),
+            // With its spaces, a text may be too long.
+            Ok(_) | Err(Error::Refused(_)) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok((trimmed, if trimmed.is_empty() { Hits::default() } else { exactly(look, trimmed).await? }))
+}
+
 /// Finds what belongs to a text: an order number, an id, a part of a name.
-pub(crate) async fn find(look: &Look, text: &str) -> Result<Hits, Error> {
+async fn exactly(look: &Look, text: &str) -> Result<Hits, Error> {
     let (mut hits, mut next) = (Hits::default(), None);
     for _ in 0..PAGES {
         let mut call = look.client.admin().find(text);

@@ -118,33 +118,73 @@ impl Drawn<'_> {
     fn class(&self) -> &'static str {
         if self.is_left_out() { "skipped" } else { class(self.step.state) }
     }
+
+    /// Its box. An open step leads to its details.
+    pub(crate) fn tile(&self, now: SystemTime) -> Tile {
+        let (step, state) = (self.step, self.words());
+        let is_open = matches!(step.state, StepState::Live | StepState::Undoing | StepState::Stuck);
+        let time = step.since.map(|at| short(now.duration_since(at).unwrap_or_default()));
+        let more = match (self.details.and_then(|step| step.items.as_ref()), time) {
+            (Some(items), _) if items.undone > 0 => format!("{}/{} undone", items.undone, items.count),
+            (Some(items), _) => format!("{}/{} items", items.done, items.count),
+            (None, _) if state == WILL_RETRY => {
+                let left = step.next_attempt_at.and_then(|at| at.duration_since(now).ok());
+                format!("in {}", short(left.unwrap_or_default()))
+            }
+            (None, Some(time)) if is_open => format!("for {time}"),
+            (None, Some(time)) => format!("{time} ago"),
+            (None, None) => String::new(),
+        };
+        Tile {
+            name: step.name.clone(),
+            class: self.class(),
+            sign: self.sign(),
+            state,
+            joint: if self.is(|step| step.items.is_some()) { ", " } else { " " },
+            more,
+            link: is_open.then(|| crate::pages::saga::anchor(step)),
+        }
+    }
+}
+
+/// The box of a step in a picture.
+pub(crate) struct Tile {
+    pub(crate) name: String,
+    /// Its colour.
+    pub(crate) class: &'static str,
+    pub(crate) sign: &'static str,
+    /// A word or two, and more about them. `joint` stands between both if they share a line.
+    pub(crate) state: &'static str,
+    pub(crate) joint: &'static str,
+    pub(crate) more: String,
+    pub(crate) link: Option<String>,
 }
 
 /// A step with its place: line and column.
 struct Placed<'a> {
-    drawn: &'a Drawn<'a>,
+    tile: &'a Tile,
     plan: Option<&'a Plan>,
     line: usize,
     column: usize,
 }
 
-fn placed<'a>(steps: &'a [Drawn<'a>], plan: &'a [Plan]) -> Vec<Placed<'a>> {
+fn placed<'a>(steps: &'a [Tile], plan: &'a [Plan]) -> Vec<Placed<'a>> {
     let mut all: Vec<Placed<'a>> = Vec::new();
     // A step stands below all those that it comes after. They are defined before it, or found in a later round.
     let mut lines = vec![0_usize; steps.len()];
     for _ in 0..steps.len() {
-        for (place, drawn) in steps.iter().enumerate() {
-            let above = |name: &String| steps.iter().position(|other| other.step.name == *name).map(|at| lines[at] + 1);
-            let line = match plan_of(plan, &drawn.step.name) {
+        for (place, tile) in steps.iter().enumerate() {
+            let above = |name: &String| steps.iter().position(|other| other.name == *name).map(|at| lines[at] + 1);
+            let line = match plan_of(plan, &tile.name) {
                 Some(known) => known.after.iter().filter_map(above).max().unwrap_or(0),
                 None => place,
             };
             lines[place] = line.min(steps.len());
         }
     }
-    for (drawn, line) in steps.iter().zip(lines) {
+    for (tile, line) in steps.iter().zip(lines) {
         let column = all.iter().filter(|other| other.line == line).count();
-        all.push(Placed { drawn, plan: plan_of(plan, &drawn.step.name), line, column });
+        all.push(Placed { tile, plan: plan_of(plan, &tile.name), line, column });
     }
     all
 }
@@ -154,7 +194,7 @@ fn columns(all: &[Placed<'_>]) -> usize {
 }
 
 /// Whether the picture leaves room for something beside it.
-pub(crate) fn is_narrow(steps: &[Drawn<'_>], plan: &[Plan]) -> bool {
+pub(crate) fn is_narrow(steps: &[Tile], plan: &[Plan]) -> bool {
     columns(&placed(steps, plan)) <= 2
 }
 
@@ -172,8 +212,15 @@ impl Size {
     }
 }
 
-/// The picture. Open steps lead to their details.
-pub(crate) fn picture(steps: &[Drawn<'_>], plan: &[Plan], now: SystemTime) -> Markup {
+/// The picture, with the list that stands in for a wide one on a narrow screen. `label` names it for a screen reader.
+pub(crate) fn shown(label: &str, steps: &[Tile], plan: &[Plan]) -> Markup {
+    html! {
+        div.graph tabindex="0" role="region" aria-label=(label) { (picture(steps, plan)) }
+        @if !is_narrow(steps, plan) { (stages(steps, plan)) }
+    }
+}
+
+fn picture(steps: &[Tile], plan: &[Plan]) -> Markup {
     let all = placed(steps, plan);
     let (columns, lines) = (columns(&all), all.iter().map(|one| one.line + 1).max().unwrap_or(0));
     let size = Size::of(columns);
@@ -183,8 +230,8 @@ pub(crate) fn picture(steps: &[Drawn<'_>], plan: &[Plan], now: SystemTime) -> Ma
     // The first column stays in sight on a narrow screen.
     let corner = |one: &Placed<'_>| (2 + one.column * (size.width + BESIDE), 2 + one.line * (size.height + BELOW));
     let edges = all.iter().flat_map(|to| {
-        let before = all.iter().filter(|from| to.plan.is_some_and(|plan| plan.after.contains(&from.drawn.step.name)));
-        before.map(|from| (corner(from), corner(to), from.drawn.class())).collect::<Vec<_>>()
+        let before = all.iter().filter(|from| to.plan.is_some_and(|plan| plan.after.contains(&from.tile.name)));
+        before.map(|from| (corner(from), corner(to), from.tile.class)).collect::<Vec<_>>()
     });
     html! {
         svg .narrow[columns <= 2]
@@ -198,22 +245,22 @@ pub(crate) fn picture(steps: &[Drawn<'_>], plan: &[Plan], now: SystemTime) -> Ma
                 @let middle = (y + to_y) / 2;
                 path.edge.(class) d=(format!("M{x} {y}C{x} {middle} {to_x} {middle} {to_x} {to_y}")) {}
             }
-            @for one in &all { (boxed(one, corner(one), size, now)) }
+            @for one in &all { (boxed(one, corner(one), size)) }
         }
     }
 }
 
 /// The same as a list that wraps, for a screen that is too narrow for the picture. Each line of the picture is a stage.
-pub(crate) fn stages(steps: &[Drawn<'_>], plan: &[Plan]) -> Markup {
+fn stages(steps: &[Tile], plan: &[Plan]) -> Markup {
     let all = placed(steps, plan);
     html! {
         ol.stages {
             @for line in 0..all.iter().map(|one| one.line + 1).max().unwrap_or(0) {
                 li {
-                    @for Placed { drawn, plan, .. } in all.iter().filter(|one| one.line == line) {
-                        div.tile.(drawn.class()) {
-                            strong { (drawn.step.name) }
-                            span { (drawn.sign()) " " (drawn.words()) @if let Some(mark) = mark(*plan) { ", " (mark) } }
+                    @for Placed { tile, plan, .. } in all.iter().filter(|one| one.line == line) {
+                        div.tile.(tile.class) {
+                            strong { (tile.name) }
+                            span { (tile.sign) " " (tile.state) @if let Some(mark) = mark(*plan) { ", " (mark) } }
                         }
                     }
                 }
@@ -232,48 +279,35 @@ fn mark(plan: Option<&Plan>) -> Option<&'static str> {
     }
 }
 
-fn boxed(one: &Placed<'_>, (x, y): (usize, usize), Size { width, height }: Size, now: SystemTime) -> Markup {
-    let (drawn, plan, step) = (one.drawn, one.plan, one.drawn.step);
-    let is_open = matches!(step.state, StepState::Live | StepState::Undoing | StepState::Stuck);
-    let time = step.since.map(|at| short(now.duration_since(at).unwrap_or_default()));
-    let (state, sign) = (drawn.words(), drawn.sign());
-    let more = match (drawn.details.and_then(|step| step.items.as_ref()), time) {
-        (Some(items), _) if items.undone > 0 => format!("{}/{} undone", items.undone, items.count),
-        (Some(items), _) => format!("{}/{} items", items.done, items.count),
-        (None, _) if state == WILL_RETRY => {
-            format!("in {}", short(step.next_attempt_at.and_then(|at| at.duration_since(now).ok()).unwrap_or_default()))
-        }
-        (None, Some(time)) if is_open => format!("for {time}"),
-        (None, Some(time)) => format!("{time} ago"),
-        (None, None) => String::new(),
-    };
-    let text = format!("{state}{}{more}", if drawn.is(|step| step.items.is_some()) { ", " } else { " " });
+fn boxed(one: &Placed<'_>, (x, y): (usize, usize), Size { width, height }: Size) -> Markup {
+    let (Tile { name, class, sign, state, joint, more, link }, plan) = (one.tile, one.plan);
+    let text = format!("{state}{joint}{more}");
     let inside = html! {
         rect x=(x) y=(y) width=(width) height=(height) rx="8" {}
         @if width == WIDEST {
             circle cx=(x + 24) cy=(y + height / 2) r="11" {}
             text.sign x=(x + 24) y=(y + height / 2 + 5) text-anchor="middle" { (sign) }
-            text.name x=(x + 45) y=(y + 24) { (cut(&step.name, 20)) }
+            text.name x=(x + 45) y=(y + 24) { (cut(name, 20)) }
             text.state x=(x + 45) y=(y + 42) { (cut(&text, 25)) }
         } @else {
-            text.name x=(x + 7) y=(y + 20) { (cut(&step.name, (width - 20) / 8)) }
+            text.name x=(x + 7) y=(y + 20) { (cut(name, (width - 20) / 8)) }
             circle cx=(x + 15) cy=(y + 36) r="8" {}
             text.sign x=(x + 15) y=(y + 40) text-anchor="middle" { (sign) }
             text.state x=(x + 28) y=(y + 40) { (state) }
-            text.state x=(x + 7) y=(y + 60) { (more) }
+            text.state x=(x + 7) y=(y + 60) { (cut(more, (width - 14) / 6)) }
         }
         @if let Some(mark) = mark(plan) {
             text.mark x=(x + width - 4) y=(y + height + 13) text-anchor="end" { (mark) }
         }
         title {
-            (step.name) ": " (text)
+            (name) ": " (text)
             @if let Some(plan) = plan.filter(|plan| !plan.when.is_empty()) { "; runs when " (plan.when) }
         }
     };
     html! {
-        g.step.(drawn.class()).small[width < WIDEST].pivot[plan.is_some_and(|plan| plan.is_pivot)] role="listitem" {
-            @if is_open {
-                a href=(crate::pages::saga::anchor(step)) { (inside) }
+        g.step.(class).small[width < WIDEST].pivot[plan.is_some_and(|plan| plan.is_pivot)] role="listitem" {
+            @if let Some(link) = link {
+                a href=(link) { (inside) }
             } @else { (inside) }
         }
     }
@@ -329,8 +363,8 @@ mod tests {
     use super::*;
     use crate::pages::tests::step;
 
-    fn drawn(step: &StepStatus) -> Drawn<'_> {
-        Drawn { step, details: None, is_undo: false }
+    fn drawn(step: &StepStatus) -> Tile {
+        Drawn { step, details: None, is_undo: false }.tile(SystemTime::UNIX_EPOCH + Duration::from_secs(250))
     }
 
     #[test]
@@ -344,7 +378,7 @@ mod tests {
         let (steps, plan) = (steps.each_ref().map(drawn), plan(definition));
         let places: Vec<_> = placed(&steps, &plan).iter().map(|one| (one.line, one.column)).collect();
         assert_eq!(places, [(0, 0), (0, 1), (1, 0), (2, 0)]);
-        let picture = picture(&steps, &plan, SystemTime::UNIX_EPOCH).into_string();
+        let picture = picture(&steps, &plan).into_string();
         assert_eq!(picture.matches("class=\"edge").count(), 3);
         assert!(picture.contains("no return"));
     }
@@ -353,7 +387,7 @@ mod tests {
     fn a_step_says_its_state_and_since_when() {
         let mut live = step("<pay>", StepState::Live);
         live.since = Some(SystemTime::UNIX_EPOCH);
-        let picture = picture(&[drawn(&live)], &[], SystemTime::UNIX_EPOCH + Duration::from_secs(250)).into_string();
+        let picture = picture(&[drawn(&live)], &[]).into_string();
         assert!(picture.contains("waits for 4m 10s") && picture.contains("&lt;pay&gt;"), "{picture}");
     }
 }

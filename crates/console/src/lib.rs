@@ -61,8 +61,8 @@ use crate::guard::Guard;
 pub use crate::guard::check_call;
 use crate::history::History;
 pub use crate::hosting::{ConsoleUrl, Hosting};
-use crate::login::Person;
 pub use crate::login::{Accounts, Locker, Lockers, Refusal};
+use crate::login::{Person, Rights};
 use crate::look::shows;
 use crate::page::Tab;
 use crate::pages::overview::Survey;
@@ -100,6 +100,8 @@ impl Shared {
 struct Console {
     shared: Arc<Shared>,
     person: Option<Person>,
+    /// Only a console with a login has them.
+    rights: Option<Rights>,
     reader: Client,
     changer: Client,
     pulse: Arc<Pulse>,
@@ -119,7 +121,7 @@ impl Console {
         let pulse = Arc::new(Pulse::new(shared.history.clone(), person.is_none()));
         // A page makes many reads at once, so they wait for the quota of the person.
         let (reader, changer, survey) = (client(READ, true)?, client(CHANGE, false)?, tokio::sync::Mutex::default());
-        Ok(Self { shared: shared.clone(), person, reader, changer, pulse, survey, _sampler: None })
+        Ok(Self { shared: shared.clone(), person, rights: None, reader, changer, pulse, survey, _sampler: None })
     }
 
     /// Reads the queues for the history, also while no page is open.
@@ -186,6 +188,7 @@ fn pages_of(console: Console) -> Router {
         .route("/dead-letters/chosen", pages::dead_letters::chosen::route())
         .route("/sagas/chosen", pages::stuck::chosen::route())
         .route("/sagas", shows(Tab::Sagas, pages::sagas::show))
+        .route("/sagas/migrate", pages::migrate::route())
         .route("/sagas/stuck", shows(Tab::Sagas, pages::stuck::show))
         .route("/sagas/stuck/{verb}", pages::stuck::act::route())
         .route("/saga", shows(Tab::Sagas, pages::saga::show))

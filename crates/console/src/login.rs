@@ -16,6 +16,7 @@ mod sign_in;
 mod sign_out;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -65,6 +66,31 @@ pub trait Accounts: Send + Sync {
 
     /// A token that may view all queues, so that charts are recorded while nobody is signed in.
     fn sampler_token(&self) -> &str;
+
+    /// Whether the caller with this token may operate the things of this name. It only decides whether a page offers a migration: the
+    /// cluster checks each call. A server that cannot tell says yes.
+    fn may_operate(&self, _token: &str, _namespace: &str, _name: &str) -> bool {
+        true
+    }
+}
+
+/// What the newest rules allow a token.
+pub(crate) struct Rights {
+    accounts: Arc<dyn Accounts>,
+    token: String,
+}
+
+impl Rights {
+    pub(crate) fn may_operate(&self, namespace: &str, name: &str) -> bool {
+        self.accounts.may_operate(&self.token, namespace, name)
+    }
+}
+
+/// Without the token.
+impl fmt::Debug for Rights {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Rights").finish_non_exhaustive()
+    }
 }
 
 /// Why a token is not accepted.
@@ -184,7 +210,10 @@ impl Logins {
         let mut consoles = self.consoles.lock();
         let router = match consoles.iter().position(|(known, of, _)| known == token && *of == person) {
             Some(at) => consoles.remove(at).2,
-            None => crate::pages_of(Console::new(&self.shared, Some(token), Some(person.clone()))?),
+            None => {
+                let rights = Some(Rights { accounts: self.accounts.clone(), token: token.to_owned() });
+                crate::pages_of(Console { rights, ..Console::new(&self.shared, Some(token), Some(person.clone()))? })
+            }
         };
         consoles.insert(0, (token.to_owned(), person, router.clone()));
         consoles.truncate(CONSOLES);

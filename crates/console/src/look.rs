@@ -134,6 +134,11 @@ impl Look {
         self.console.person.as_ref()
     }
 
+    /// Whether the person may operate the things of this name in the namespace of the page.
+    pub(crate) fn may_operate(&self, name: &str) -> bool {
+        self.console.rights.as_ref().is_none_or(|rights| rights.may_operate(&self.namespace, name))
+    }
+
     /// The name of a person who has signed in. A fixed token may be shared, so it names nobody.
     pub(crate) fn author(&self) -> Option<&str> {
         self.person().filter(|person| person.has_session).map(|person| person.name.as_str())

@@ -5,6 +5,7 @@ pub(crate) mod cluster;
 pub(crate) mod dead_letters;
 pub(crate) mod dependencies;
 pub(crate) mod message;
+pub(crate) mod migrate;
 pub(crate) mod overview;
 pub(crate) mod queue;
 pub(crate) mod queues;

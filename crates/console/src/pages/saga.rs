@@ -8,9 +8,10 @@ use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_client::saga::{Saga, SagaDetails, SagaEvent, SagaInfo, StepState, StepStatus};
+use ticketrail_client::saga::{Phase, Saga, SagaDetails, SagaEvent, SagaInfo, StepState, StepStatus};
 use ticketrail_client::{Error, Reason};
 
+use super::migrate;
 use crate::act::Verb;
 use crate::body;
 use crate::graph::{self, Drawn, Plan};
@@ -80,7 +81,14 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
         }
     };
     let plan = read_plan(&look, &saga).await?;
+    let newer = newer_version(&look, &saga).await;
     let head = html! {
+        @if let Some(newest) = newer {
+            div.notice.busy {
+                div { "It runs on version " (saga.version) ", but the newest is " strong { "version " (newest) } "." }
+                (migrate::of_saga(&look, &saga))
+            }
+        }
         @if saga.marked {
             div.buttons.actions { (Verb::UndoSaga.link(&look, "Undo the saga", object(&saga, "", false))) }
         } @else if saga.deadline.is_some() {
@@ -106,6 +114,15 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
     Ok(Page { title, tab: Tab::Sagas, head, live, rest, ..Page::default() })
 }
 
+/// The newest version of its definition, if an unfinished saga has an older one. The page is worth showing without it.
+async fn newer_version(look: &Look, saga: &SagaInfo) -> Option<u32> {
+    if look.is_refresh || !matches!(saga.phase, Phase::Running | Phase::Compensating) {
+        return None;
+    }
+    let newest = look.client.admin().saga_definition(&saga.key.definition).await.ok()?.version;
+    (newest > saga.version).then_some(newest)
+}
+
 /// The saga and its step, for an action.
 fn object<'a>(saga: &'a SagaInfo, step: &'a str, is_undo: bool) -> [(&'a str, &'a str); 5] {
     [
@@ -119,7 +136,7 @@ fn object<'a>(saga: &'a SagaInfo, step: &'a str, is_undo: bool) -> [(&'a str, &'
 
 fn live(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Markup {
     let drawn = saga.steps.iter().map(|step| Drawn { is_undo: waits::is_undo(saga, plan, step), ..Drawn::from(step) });
-    let drawn: Vec<_> = drawn.collect();
+    let tiles: Vec<_> = drawn.map(|step| step.tile(look.now)).collect();
     html! {
         // The stuck step and its buttons come first.
         (waits::notices(look, saga, plan))
@@ -132,26 +149,22 @@ fn live(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Markup {
             ),
             ("Undone for", saga.failure.as_ref().map(|failure| html! { (failure.step) " " (why(&failure.code, &failure.text)) })),
             ("Next deadline", deadline(look, saga, plan)),
-            ("Started", Some(html! { (ago(saga.started_at, look.now)) " with version " (saga.version) })),
+            ("Started", Some(ago(saga.started_at, look.now))),
+            ("Version", Some(html! { (saga.version) })),
+            ("Search keys", keys(look, &saga.search_keys)),
             (
-                "Search keys",
-                (!saga.search_keys.is_empty()).then(|| html! {
-                    @for key in &saga.search_keys {
-                        a href=(look.url("/search", [("q", key.as_str())])) { (clip(key, 60)) }
-                        " "
-                    }
+                "Missing search keys",
+                (!saga.search_gaps.is_empty()).then(|| html! {
+                    @for gap in &saga.search_gaps { div { code { (gap.path) } ": " (gap.reason) } }
                 })
             ),
             ("Priority", (saga.priority != 4).then(|| html! { (saga.priority) })),
             ("Owner of stuck steps", some(&saga.owner)),
         ]))
-        div.columns[graph::is_narrow(&drawn, plan)] {
+        div.columns[graph::is_narrow(&tiles, plan)] {
             section {
                 h2 { "Steps" }
-                div.graph tabindex="0" role="region" aria-label="Diagram of the steps" {
-                    (graph::picture(&drawn, plan, look.now))
-                }
-                @if !graph::is_narrow(&drawn, plan) { (graph::stages(&drawn, plan)) }
+                (graph::shown("Diagram of the steps", &tiles, plan))
             }
             section {
                 h2 { "Timeline" }
@@ -162,6 +175,18 @@ fn live(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Markup {
             }
         }
     }
+}
+
+/// Search keys, each with a link to all that it finds.
+fn keys(look: &Look, keys: &[String]) -> Option<Markup> {
+    (!keys.is_empty()).then(|| {
+        html! {
+            @for (place, key) in keys.iter().enumerate() {
+                @if place > 0 { ", " }
+                a href=(look.url("/search", [("q", key.as_str())])) { (clip(key, 60)) }
+            }
+        }
+    })
 }
 
 /// The next deadline of the saga or of one of its steps, and what happens then.
@@ -224,6 +249,7 @@ fn told(event: &SagaEvent) -> (&'static str, &'static str, &'static str) {
         "deadline" => ("The saga reached its deadline", "", "bad"),
         "overdue" => ("", " is overdue", "bad"),
         "not_published" => ("The event of ", " was not published", "bad"),
+        "migrated" => ("The saga was migrated", "", ""),
         "completed" => ("The saga is completed", "", "good"),
         "compensated" => ("The saga is undone", "", ""),
         _ => ("", "", ""),
@@ -256,9 +282,12 @@ fn timeline(saga: &SagaInfo) -> Markup {
     }
 }
 
-/// The input, and what the steps have returned.
+/// The input, what the steps have returned, and the search keys that are taken from both.
 fn payloads(look: &Look, saga: &SagaDetails) -> Markup {
     html! {
+        @if let Some(keys) = keys(look, &saga.payload_search_keys) {
+            section { h2 { "Search keys from its payloads" } p.said { (keys) } }
+        }
         section {
             h2 { "Input" }
             (body::shown(&saga.input, None))

@@ -6,6 +6,7 @@ use maud::{Markup, html};
 use serde::Deserialize;
 use ticketrail_client::saga::{Phase, SagaCounts, SagaDetails, SagaInfo, StepDetails, StepState};
 
+use super::migrate;
 use super::saga::waits;
 use super::stuck::chosen;
 use crate::choice;
@@ -158,6 +159,12 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
         }
         @if !definitions.is_empty() { (by_definition(&look, &definitions)) }
     };
+    let one = definitions.iter().find(|info| info.definition == asked.definition).filter(|_| !look.is_refresh);
+    let about = match one {
+        Some(info) => definition(&look, info).await?,
+        None => html! {},
+    };
+    let head = html! { (head) (about) };
     let rest = html! {
         @if !asked.stuck.is_empty() && !asked.definition.is_empty() {
             h2 { "If the cause is fixed for all of them, retry every stuck step" }
@@ -165,6 +172,25 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
         }
     };
     Ok(Page { title: "Sagas".to_owned(), tab: Tab::Sagas, head, live, rest, ..Page::default() })
+}
+
+/// The newest version of the chosen definition: what its sagas are found by, and the offer to move older ones to it.
+async fn definition(look: &Look, info: &SagaCounts) -> Result<Markup, Problem> {
+    let newest = look.client.admin().saga_definition_version(&info.definition, info.version).await?;
+    let paths = newest.definition.into_proto().search;
+    Ok(html! {
+        div.notice.busy {
+            div {
+                "The newest version of " (info.definition) " is " strong { "version " (info.version) } "."
+                @if !paths.is_empty() {
+                    " Its sagas are found by"
+                    @for (place, path) in paths.iter().enumerate() { @if place > 0 { "," } " " code { (path) } }
+                    "."
+                }
+            }
+            @if info.version > 1 && info.unfinished > 0 { (migrate::of_definition(look, &info.definition)) }
+        }
+    })
 }
 
 /// Notices of what holds up the sagas of a definition. They may be far down the list.

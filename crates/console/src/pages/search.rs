@@ -27,16 +27,16 @@ pub(crate) struct Asked {
 pub(crate) async fn show(State(console): State<Arc<Console>>, uri: Uri) -> Response {
     let place = Query::<Place>::try_from_uri(&uri).map(|Query(place)| place).unwrap_or_default();
     let asked = Query::<Asked>::try_from_uri(&uri).map(|Query(asked)| asked).unwrap_or_default();
-    let (look, text) = (Look::new(&console, &place, false), asked.q.trim());
-    if text.is_empty() {
+    let look = Look::new(&console, &place, false);
+    let found = find(&look, &asked.q).await;
+    if matches!(found, Ok(("", _))) {
         return Redirect::to(&look.url("/", [])).into_response();
     }
-    let found = find(&look, text).await;
     if let Some(redirect) = look.lead_home(&uri).await {
         return redirect;
     }
     match found {
-        Ok(hits) => match only(&look, &hits) {
+        Ok((text, hits)) => match only(&look, &hits) {
             Some(url) => Redirect::to(&url).into_response(),
             None => {
                 let page = Page {
@@ -66,7 +66,7 @@ fn only(look: &Look, hits: &Hits) -> Option<String> {
 fn page(look: &Look, text: &str, hits: &Hits) -> Markup {
     let Hits { sagas, messages, finished, named, more } = hits;
     html! {
-        @if sagas.is_empty() && messages.is_empty() && finished.is_empty() && named.is_empty() {
+        @if hits.is_empty() {
             p.none { "Nothing has this id, dedup id, group, search key or name: " code { (clip(text, 256)) } }
             p {
                 "The search covers the namespace " (look.namespace) ". Ids must be complete. You can also browse "

@@ -10,9 +10,10 @@ use std::time::SystemTime;
 use futures::StreamExt as _;
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_client::saga::{SagaDetails, StepDetails, StepState};
+use ticketrail_client::saga::{SagaDetails, SagaInfo, StepDetails, StepState};
 use ticketrail_client::{Error, Reason};
 
+use super::migrate;
 use super::saga::{self, doubt, waits};
 use crate::act::{Object, Verb, warnings};
 use crate::choice;
@@ -49,6 +50,7 @@ pub(crate) struct Cause {
 struct Stuck {
     id: String,
     is_shadow: bool,
+    version: u32,
     url: String,
     step: String,
     since: Option<SystemTime>,
@@ -80,10 +82,15 @@ impl Groups {
             listed.extend(page.sagas);
             next = page.next;
         }
+        Ok(Self { is_partial: next.is_some(), ..Self::of(look, &listed).await? })
+    }
+
+    /// Reads the sagas of a list.
+    async fn of(look: &Look, listed: &[SagaInfo]) -> Result<Self, Error> {
         let calls =
             listed.iter().map(|it| saga::of_definition(look, &it.key.definition, it.shadow).get(&it.key.id).details());
         let mut sagas = futures::stream::iter(calls.collect::<Vec<_>>()).buffered(AT_ONCE);
-        let (mut groups, mut plans) = (Self { steps: BTreeMap::new(), is_partial: next.is_some() }, BTreeMap::new());
+        let (mut groups, mut plans) = (Self::default(), BTreeMap::new());
         while let Some(saga) = sagas.next().await {
             let saga = match saga {
                 Err(error) if error.reason() == Some(&Reason::SagaNotFound) => continue,
@@ -114,6 +121,7 @@ impl Groups {
             self.steps.entry(cause).or_default().push(Stuck {
                 id: saga.key.id.clone(),
                 is_shadow: saga.shadow,
+                version: saga.version,
                 url: saga::url(look, saga),
                 step: step.name.clone(),
                 since: step.since,
@@ -136,6 +144,16 @@ fn single_steps(saga: &SagaDetails) -> impl Iterator<Item = &StepDetails> {
 }
 
 impl Cause {
+    /// Those of these sagas that are stuck for this cause, each with the time at which it got stuck.
+    pub(super) async fn among(&self, look: &Look, sagas: Vec<SagaInfo>) -> Result<Vec<(SagaInfo, SystemTime)>, Error> {
+        let steps = Groups::of(look, &sagas).await?.steps.remove(self).unwrap_or_default();
+        let with_time = |saga: SagaInfo| {
+            let own = steps.iter().filter(|step| step.id == saga.key.id && step.is_shadow == saga.shadow);
+            own.map(|step| step.since.unwrap_or(SystemTime::UNIX_EPOCH)).min().map(|since| (saga, since))
+        };
+        Ok(sagas.into_iter().filter_map(with_time).collect())
+    }
+
     fn object(&self, step: &Stuck) -> Object {
         Object {
             name: self.definition.clone(),
@@ -147,12 +165,12 @@ impl Cause {
         }
     }
 
-    fn fields(&self) -> [(&'static str, &str); 5] {
+    pub(super) fn fields(&self) -> [(&'static str, &str); 5] {
         let Self { definition, step, undo, code, halted_by } = self;
         [("definition", definition), ("step", step), ("undo", undo), ("code", code), ("halted_by", halted_by)]
     }
 
-    fn shown(&self) -> Markup {
+    pub(super) fn shown(&self) -> Markup {
         html! {
             (self.definition) ", at " @if !self.undo.is_empty() { "the undo of " } strong { (self.step) } ": "
             @if self.code == "window" { "its time is over" } @else { (why(&self.code, "")) }
@@ -183,7 +201,11 @@ pub(crate) async fn show(look: Look, asked: Cause) -> Result<Page, Problem> {
     if look.is_refresh {
         return Ok(Page::default());
     }
-    let Groups { steps, is_partial } = Groups::read(&look, &asked.definition).await?;
+    let admin = look.client.admin();
+    let (Groups { steps, is_partial }, definitions) =
+        futures::try_join!(Groups::read(&look, &asked.definition), admin.saga_counts())?;
+    let newest =
+        |cause: &Cause| definitions.iter().find(|it| it.definition == cause.definition).map_or(0, |it| it.version);
     let mut groups: Vec<_> = steps.iter().collect();
     groups.sort_by_key(|(_, steps)| std::cmp::Reverse(steps.len()));
     let rest = html! {
@@ -191,14 +213,15 @@ pub(crate) async fn show(look: Look, asked: Cause) -> Result<Page, Problem> {
             div.notice.warn { "More sagas are stuck than this page can read. They appear once these are settled." }
         }
         @if groups.is_empty() { p.calm { "No saga is stuck." } } @else {
-            ul.cards { @for (cause, steps) in groups { li { (group(&look, cause, steps)) } } }
+            ul.cards { @for (cause, steps) in groups { li { (group(&look, cause, steps, newest(cause))) } } }
         }
         p { a href=(look.url("/sagas", [("definition", asked.definition.as_str()), ("stuck", "1")])) { "List them one by one" } }
     };
     Ok(Page { title: "Stuck sagas by cause".to_owned(), tab: Tab::Sagas, rest, ..Page::default() })
 }
 
-fn group(look: &Look, cause: &Cause, steps: &[Stuck]) -> Markup {
+/// A group with its buttons. `newest` is the newest version of its definition.
+fn group(look: &Look, cause: &Cause, steps: &[Stuck], newest: u32) -> Markup {
     let mut verbs: Vec<(Verb, &str)> = Vec::new();
     for verb in steps.iter().flat_map(|step| cause.verbs(step)) {
         if !verbs.contains(&verb) {
@@ -221,6 +244,7 @@ fn group(look: &Look, cause: &Cause, steps: &[Stuck]) -> Markup {
         }
         div.buttons {
             @for (verb, words) in &verbs { a.button href=(act::url(look, *verb, cause)) { (words) } }
+            @if steps.iter().any(|step| step.version < newest) { (migrate::of_group(look, &cause.definition, cause)) }
         }
         details.some {
             summary { "Choose some of " @if steps.len() > ROWS { "the first " (ROWS) } @else { "them" } }

@@ -4,8 +4,10 @@ mod charts;
 mod choice;
 mod commands;
 mod keys;
+mod migrate;
 mod namespaces;
 mod sagas;
+mod search;
 mod site;
 mod stuck;
 

@@ -1,14 +1,19 @@
 //! A console before a node of its own.
 
+use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{Request, StatusCode};
+use futures::future::BoxFuture;
 use ticketrail_client::Client;
 use ticketrail_client::testing::Server;
 use ticketrail_client::transport::Endpoint;
-use ticketrail_console::{Hosting, Login};
+use ticketrail_console::{Accounts, Hosting, Locker, Lockers, Login, Refusal};
+use ticketrail_oidc::Issuer;
 use tower::ServiceExt as _;
 
 /// What our own pages say of themselves.
@@ -56,6 +61,16 @@ impl Site {
         get(self.router.clone(), url).await
     }
 
+    /// A page for a person who may operate only the things of this name.
+    pub(crate) async fn get_as_operator_of(&self, name: &str, url: &str) -> String {
+        let node = Endpoint::from_shared(format!("http://{}", self.server.address())).expect("an address");
+        let login = Login::Token(Arc::new(OneName), Arc::new(OneName));
+        let router = ticketrail_console::router(node.connect_lazy(), Hosting::default(), login).expect("a client");
+        let request =
+            Request::get(url).header("host", "localhost:8080").header("authorization", format!("Bearer {name}"));
+        ask(router, request.body(Body::empty()).expect("a request")).await.1
+    }
+
     /// Sends a form, as a browser on a page of this origin does.
     pub(crate) async fn post(&self, url: &str, form: &str, origin: &str) -> (StatusCode, String) {
         let request = Request::post(url)
@@ -99,5 +114,52 @@ impl Site {
         // It ends with the runtime of the test.
         tokio::spawn(async move { axum::serve(listener, router).await });
         address
+    }
+}
+
+/// Logins without sessions, in which a token is the name that it may operate.
+struct OneName;
+
+impl Accounts for OneName {
+    fn name<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<String, Refusal>> {
+        Box::pin(async move { Ok(token.to_owned()) })
+    }
+
+    fn has_only_expired(&self, _: &str) -> bool {
+        false
+    }
+
+    fn issuers(&self) -> BTreeMap<String, Issuer> {
+        BTreeMap::new()
+    }
+
+    fn sampler_token(&self) -> &str {
+        "sampler"
+    }
+
+    fn may_operate(&self, token: &str, namespace: &str, name: &str) -> bool {
+        (namespace, name) == ("default", token)
+    }
+}
+
+impl Lockers for OneName {
+    fn cluster_id(&self) -> Result<[u8; 16], String> {
+        Ok([0; 16])
+    }
+
+    fn are_supported(&self) -> bool {
+        false
+    }
+
+    fn delay_stop(&self) -> Result<Box<dyn Send>, String> {
+        Ok(Box::new(()))
+    }
+
+    fn get(&self, _: [u8; 32], _: bool) -> BoxFuture<'_, Result<Option<Locker>, String>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    fn put(&self, _: [u8; 32], _: u64, _: Vec<u8>, _: Duration) -> BoxFuture<'_, Result<bool, String>> {
+        Box::pin(async { Ok(false) })
     }
 }

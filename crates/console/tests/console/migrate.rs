@@ -1,0 +1,252 @@
+//! Moving sagas to a newer version.
+
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use futures::StreamExt as _;
+use ticketrail_browser::Browser;
+use ticketrail_client::saga::{Phase, Step};
+use ticketrail_poll::until_async;
+
+use crate::choice::fields;
+use crate::sagas::{define, next, says};
+use crate::site::{ORIGIN, Site};
+use crate::stuck::strand;
+
+const ALL: &str = "/sagas/migrate?definition=order";
+const FINISHED: &str = "The migration is finished";
+
+/// A site whose cluster has the format for migrations.
+pub(crate) async fn upgraded() -> Site {
+    let site = Site::open().await;
+    until_async("format 12", async || site.client.admin().has_format(12).await.expect("an answer")).await;
+    site
+}
+
+/// Stores the next version: a payment, and then a signal of this name.
+async fn store(site: &Site, pay: Step, signal: &str) {
+    define(site, [pay, Step::signal(signal)]).await;
+}
+
+fn pay() -> Step {
+    Step::queue("pay", "charges")
+}
+
+/// Sagas of version 1, which has forgotten the refund.
+async fn forgetful(ids: impl IntoIterator<Item = impl Into<String>>) -> Site {
+    let site = upgraded().await;
+    store(&site, pay(), "accept").await;
+    let start = async |id: String| {
+        site.client.saga("order").start(id, "x").await.expect("started");
+    };
+    futures::stream::iter(ids).map(Into::into).for_each_concurrent(32, start).await;
+    site
+}
+
+/// The last form of a page, filled in.
+fn filled(page: &str) -> String {
+    format!("{}&reason=INC-42", fields(page, "hidden").pop().expect(page))
+}
+
+async fn version(site: &Site, id: &str) -> u32 {
+    site.client.saga("order").get(id).await.expect("shown").version
+}
+
+#[tokio::test]
+async fn a_saga_gets_its_forgotten_undo_after_a_look_at_what_differs() {
+    let site = forgetful(["o <b>", "o-2"]).await;
+    let (page, url) = ("/saga?definition=order&id=o%20%3Cb%3E", &format!("{ALL}&id=o%20%3Cb%3E"));
+    assert!(!site.get(page).await.1.contains("/sagas/migrate"), "its version is the newest");
+    let orders = site.client.saga("order");
+    orders.complete("o <b>", "pay").await.expect("paid");
+    store(&site, pay().undo("refunds"), "accept").await;
+    says(&site.get(page).await.1, &["It runs on version 1", &url.replace('&', "&amp;")]);
+
+    let (_, question) = site.get(url).await;
+    says(
+        &question,
+        &["From version 1 to version 2", "pay: changed: undo", "<code>refunds</code>", "accept: unchanged"],
+    );
+    says(&question, &["<strong>1 saga</strong> would move", "--to 2 --reason WHY"]);
+    let form = filled(&question);
+    assert_eq!(site.post(url, &form, "http://other.example").await.0, StatusCode::FORBIDDEN);
+    let (status, silent) = site.post(url, &form.replace("INC-42", "+"), ORIGIN).await;
+    assert!(status == StatusCode::BAD_REQUEST && silent.contains("expected a reason"), "{silent}");
+    assert_eq!(site.post(url, "reason=INC-42", ORIGIN).await.0, StatusCode::BAD_REQUEST, "it names no version");
+    assert_eq!(version(&site, "o <b>").await, 1);
+
+    let (status, report) = site.post(url, &form, ORIGIN).await;
+    says(&report, &[FINISHED, "<strong>1 saga</strong> moved"]);
+    assert_eq!((status, version(&site, "o <b>").await, version(&site, "o-2").await), (StatusCode::OK, 2, 1));
+    says(&site.post(url, &form, ORIGIN).await.1, &["No saga had to move"]);
+    says(&site.get(page).await.1, &["The saga was migrated", "from version 1 to 2", "INC-42"]);
+    says(&site.get("/audit?action=migrate").await.1, &["INC-42"]);
+    orders.cancel("o <b>", "no").await.expect("cancelled");
+    next(&site, "refunds").await.ack().await.expect("refunded");
+    assert_eq!(orders.get("o <b>").await.expect("shown").phase, Phase::Compensated);
+}
+
+#[tokio::test]
+async fn refusals_are_grouped_by_cause_and_are_no_success() {
+    let site = forgetful(["o-1", "o-2", "o-3", "o-4"]).await;
+    let orders = site.client.saga("order");
+    for id in ["o-1", "o-2"] {
+        orders.complete(id, "pay").await.expect("paid");
+    }
+    let held = next(&site, "charges").await;
+    store(&site, Step::queue("pay", "cards"), "approve").await;
+    let groups = ["2 sagas <span class=\"chip bad\">step_removed", "1 saga <span class=\"chip bad\">leased"];
+    let (_, question) = site.get(ALL).await;
+    says(&question, &groups);
+    says(
+        &question,
+        &["accept: removed", "approve: added", "<strong>3</strong> would not", "would move to another queue"],
+    );
+
+    let (status, report) = site.post(ALL, &filled(&question), ORIGIN).await;
+    says(&report, &groups);
+    says(&report, &["3 sagas did not move", "<strong>1 saga</strong> moved"]);
+    assert!(status == StatusCode::CONFLICT && !report.contains(FINISHED), "{report}");
+
+    held.release().await.expect("released");
+    says(&site.post(ALL, &filled(&site.get(ALL).await.1), ORIGIN).await.1, &["2 sagas did not move"]);
+    assert!(!site.get(ALL).await.1.contains("Migrate to version"), "none of the rest would move");
+}
+
+#[tokio::test]
+async fn the_target_is_the_version_of_the_question_and_no_saga_moves_back() {
+    let site = forgetful(["o-1"]).await;
+    let orders = site.client.saga("order");
+    store(&site, pay().undo("refunds"), "accept").await;
+    orders.start("o-2", "x").await.expect("started");
+    let form = filled(&site.get(ALL).await.1);
+    store(&site, pay().undo("voids"), "accept").await;
+    orders.start("o-3", "x").await.expect("started");
+    says(&site.post(ALL, &form, ORIGIN).await.1, &["1 saga did not move", "newer</span>"]);
+    assert_eq!([version(&site, "o-1").await, version(&site, "o-3").await], [2, 3]);
+}
+
+#[tokio::test]
+async fn a_target_that_is_gone_or_a_saga_that_has_ended_is_no_success() {
+    let site = forgetful(["o-1"]).await;
+    let url = &format!("{ALL}&id=o-1");
+    store(&site, pay().undo("refunds"), "accept").await;
+    let form = filled(&site.get(url).await.1);
+    // Version 2 has no saga, so it goes with the next.
+    store(&site, pay().undo("voids"), "accept").await;
+    says(&site.post(url, &form, ORIGIN).await.1, &["expected version 2 as you saw it"]);
+
+    let form = filled(&site.get(url).await.1);
+    site.client.saga("order").cancel("o-1", "no").await.expect("cancelled");
+    let (status, report) = site.post(url, &form, ORIGIN).await;
+    says(&report, &["1 saga did not move", "ended</span>"]);
+    assert_eq!((status, version(&site, "o-1").await), (StatusCode::CONFLICT, 1));
+}
+
+#[tokio::test]
+async fn many_sagas_move_in_parts_and_an_abandoned_migration_is_started_again() {
+    let site = forgetful((0..250).map(|number| format!("o-{number}"))).await;
+    let orders = site.client.saga("order");
+    orders.shadow().start("o-0", "x").await.expect("started");
+    store(&site, pay().undo("refunds"), "accept").await;
+    says(&site.get("/sagas?definition=order").await.1, &[ALL]);
+    let part = async |page: &str, stop: usize| site.post(ALL, &format!("{}&stop={stop}", filled(page)), ORIGIN).await.1;
+
+    let first = part(&site.get(ALL).await.1, 10).await;
+    says(&first, &["not finished", "<strong>10 sagas</strong> moved", "<progress max=\"251\" value=\"10\""]);
+    let second = part(&first, 100).await;
+    says(&second, &["not finished", "<strong>110 sagas</strong> moved"]);
+    assert!(!second.contains(FINISHED), "{second}");
+
+    let (_, again) = site.get(ALL).await;
+    says(&again, &["<strong>141 sagas</strong> would move"]);
+    says(&part(&again, 1_000).await, &[FINISHED, "<strong>141 sagas</strong> moved"]);
+    let all = site.client.saga("order").list().page_size(1_000).await.expect("listed").sagas;
+    assert_eq!(all.iter().map(|saga| saga.version).collect::<Vec<_>>(), [2; 251]);
+}
+
+#[tokio::test]
+async fn a_saga_that_compensates_is_reached_too() {
+    let site = upgraded().await;
+    let steps = |pay: Step| [Step::queue("hold", "holds").undo("voids"), pay, Step::signal("accept")];
+    define(&site, steps(pay())).await;
+    let orders = site.client.saga("order");
+    orders.start("o-1", "x").await.expect("started");
+    for step in ["hold", "pay"] {
+        orders.complete("o-1", step).await.expect("done");
+    }
+    orders.cancel("o-1", "no").await.expect("cancelled");
+    define(&site, steps(pay().undo("refunds"))).await;
+    let (_, question) = site.get(ALL).await;
+    says(&question, &["The undo of <strong>pay</strong> would start in 1 saga"]);
+    says(&site.post(ALL, &filled(&question), ORIGIN).await.1, &[FINISHED]);
+    next(&site, "refunds").await.ack().await.expect("refunded");
+}
+
+#[tokio::test]
+async fn a_group_of_stuck_sagas_moves_without_any_other() {
+    let site = upgraded().await;
+    define(&site, [pay().pivot()]).await;
+    for (id, code) in [("o-1", "DECLINED"), ("o-2", "DECLINED"), ("o-3", "STOLEN")] {
+        strand(&site, id, code).await;
+    }
+    site.client.saga("order").start("late", "x").await.expect("started");
+    assert!(!site.get("/sagas/stuck").await.1.contains("/sagas/migrate"), "their version is the newest");
+    define(&site, [Step::queue("pay", "cards").pivot()]).await;
+    let url = &format!("{ALL}&step=pay&code=DECLINED");
+    says(&site.get("/sagas/stuck").await.1, &[&url.replace('&', "&amp;")]);
+    let form = filled(&site.get(url).await.1);
+
+    ticketrail_poll::pass_async(Duration::from_millis(2)).await;
+    crate::sagas::fail(&site, "charges").await;
+    next(&site, "charges").await.reject("DECLINED", "").await.expect("rejected");
+    says(&site.post(url, &form, ORIGIN).await.1, &["<strong>2 sagas</strong> moved", "not previewed"]);
+    for (id, expected) in [("o-1", 2), ("o-2", 2), ("o-3", 1), ("late", 1)] {
+        assert_eq!(version(&site, id).await, expected, "{id}");
+    }
+}
+
+#[tokio::test]
+async fn only_an_operator_of_the_definition_gets_a_button() {
+    let site = upgraded().await;
+    define(&site, [pay().pivot()]).await;
+    strand(&site, "o-1", "DECLINED").await;
+    define(&site, [Step::queue("pay", "cards").pivot()]).await;
+    for (name, may) in [("order", true), ("refund", false)] {
+        for url in ["/saga?definition=order&id=o-1", "/sagas/stuck", "/sagas?definition=order"] {
+            let page = site.get_as_operator_of(name, url).await;
+            assert!(page.contains("o-1") && page.contains("/sagas/migrate") == may, "{name}, {url}: {page}");
+        }
+        let question = site.get_as_operator_of(name, ALL).await;
+        says(&question, &["<strong>1 saga</strong> would move"]);
+        assert_eq!([question.contains("Migrate to version 2"), question.contains("which you lack")], [may, !may]);
+    }
+}
+
+#[tokio::test]
+async fn on_a_phone_the_question_fits_and_its_command_is_understood() {
+    let site = forgetful(["o-1"]).await;
+    store(&site, pay().undo("refunds.of-the-card-payments.eu-central"), "accept").await;
+    let address = site.serve().await;
+    let looked = tokio::task::spawn_blocking(move || {
+        let mut browser = Browser::start();
+        browser.be_a_phone();
+        browser.open(&format!("http://{address}{ALL}"));
+        browser.until("document.readyState === 'complete' && document.querySelectorAll('.step.changed').length === 2");
+        assert_eq!(browser.value("document.documentElement.scrollWidth"), 390);
+        browser.tab_to("Reason");
+        browser.keys("INC-42");
+        let command = browser.value("document.querySelector('.command code').innerText");
+        browser.press("Enter");
+        browser.until("document.querySelector('[role=status]')?.textContent.includes('is finished')");
+        assert_eq!(browser.complaints(), Vec::<String>::new());
+        command.as_str().expect("a text").to_owned()
+    });
+    let command = looked.await.expect("the browser saw it");
+    assert_eq!(
+        (command.as_str(), version(&site, "o-1").await),
+        ("rail saga migrate order --to 2 --all --reason INC-42", 2)
+    );
+    let answer = site.rail(&command);
+    assert!(!answer.contains("Usage: "), "{answer}");
+}
