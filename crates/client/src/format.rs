@@ -20,6 +20,10 @@ pub(crate) const RESTORE_FORMAT: u32 = 11;
 pub(crate) const KEYS_FORMAT: u32 = 11;
 /// The format of filters by key, of pauses of a key that end by themselves, and of several rules in one request.
 pub(crate) const KEY_OPERATIONS_FORMAT: u32 = 12;
+/// The format in which sagas move to another version.
+pub(crate) const MIGRATIONS_FORMAT: u32 = 12;
+/// The format of definitions with `search`.
+pub(crate) const PAYLOAD_SEARCH_FORMAT: u32 = 12;
 
 impl Client {
     /// Refuses with [`Reason::Upgrading`] unless the cluster uses at least the format `needs`. `feature` names what needs it, such

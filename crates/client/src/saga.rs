@@ -2,6 +2,7 @@
 //!
 //! - [`Saga`]: starts sagas of one definition, shows them, waits for them, and changes them;
 //! - [`Definition`], [`Step`]: which queue does each step, and which one undoes it;
+//! - [`Migration`]: moves running sagas to another version of their definition;
 //! - [`Participant`]: a worker that carries out steps and undoes them, each at most once;
 //! - [`Inbox`]: what a participant remembers of its calls: [`MemoryInbox`], [`FileInbox`], and `PostgresInbox` with the
 //!   feature `postgres`.
@@ -41,6 +42,7 @@ pub mod inbox;
 mod info;
 mod items;
 mod list;
+mod migration;
 mod owner;
 mod participant;
 mod preview;
@@ -54,13 +56,16 @@ pub use self::change::{CancelCall, Cancelled, CompleteCall, Completed, RetryCall
 pub use self::counts::SagaCounts;
 pub use self::definition::{Definition, Events, Review, Step};
 pub use self::definitions::{DefinitionInfo, StoredDefinition};
-pub use self::details::{ItemProgress, PastAttempts, SagaDetails, SagaDetailsPage, SagaFailure, StepDetails};
+pub use self::details::{
+    ItemProgress, PastAttempts, SagaDetails, SagaDetailsPage, SagaFailure, SearchGap, StepDetails,
+};
 #[cfg(feature = "postgres")]
 pub use self::inbox::postgres::{PostgresInbox, Transaction};
 pub use self::inbox::{FileInbox, Inbox, MemoryInbox};
 pub use self::info::{GetCall, Phase, SagaEvent, SagaInfo, StepState, StepStatus};
 pub use self::items::{Item, ItemPage, ItemsCall};
 pub use self::list::{ListCall, SagaPage};
+pub use self::migration::{Migration, MigrationCause, MigrationOutcome, MissedUndo, SagaMigration};
 pub(crate) use self::owner::SagaTimes;
 pub use self::participant::Participant;
 pub use self::preview::StepPreview;

@@ -2,6 +2,8 @@
 
 #[path = "sagas/format.rs"]
 mod format;
+#[path = "sagas/migration.rs"]
+mod migration;
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
@@ -33,6 +35,10 @@ struct Desk {
     got: Option<v1::GetSagaRequest>,
     listed: Option<v1::ListSagasRequest>,
     commit: Option<v1::CommitRequest>,
+    /// All requests for a migration, with their ids.
+    migrated: Vec<v1::MigrateSagaRequest>,
+    /// The answer to the next one.
+    migration: Option<Result<Vec<v1::SagaMigration>, Status>>,
     /// What a look at a saga shows, one after the other; the last one stays.
     sagas: Vec<v1::Saga>,
     definition: v1::SagaDefinition,
@@ -123,6 +129,7 @@ notes! {
     preview_saga(PreviewSagaRequest) -> PreviewSagaResponse: |_came, _desk| {
         Err(Status::unimplemented("no test asks for it"))
     };
+    migrate_saga(MigrateSagaRequest) -> MigrateSagaResponse: |came, desk| migration::answer(came, desk);
     list_sagas(ListSagasRequest) -> ListSagasResponse: |came, desk| {
         desk.listed = Some(came);
         Ok(v1::ListSagasResponse { sagas: desk.sagas.clone(), next_page_token: "next".to_owned(), origin: None })

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ticketrail_proto::v1;
 
-use crate::format::{KEYS_FORMAT, ORDERS_FORMAT};
+use crate::format::{KEYS_FORMAT, ORDERS_FORMAT, PAYLOAD_SEARCH_FORMAT};
 use crate::{Client, Error, wire};
 
 /// The definition of a saga: its steps, and what happens if one fails. Store it with
@@ -95,8 +95,24 @@ impl Definition {
         self
     }
 
+    /// Adds a path in the input or in the output of an outer step, at most 16. It gives a search key as soon as it can be read: a
+    /// string or an integer, or each element of a list of those. Any other value gives a [`SearchGap`](super::SearchGap), and never
+    /// fails the saga. It needs format 12.
+    ///
+    /// ```
+    /// # use ticketrail_client::saga::Definition;
+    /// let order = Definition::new("order").search("input.customer").search("steps.pay.output.payment_id");
+    /// ```
+    pub fn search(mut self, path: impl Into<String>) -> Self {
+        self.wire.search.push(path.into());
+        self
+    }
+
     /// Refuses a definition of which an older node would store only a part.
     pub(crate) async fn check_format(&self, client: &Client) -> Result<(), Error> {
+        if !self.wire.search.is_empty() {
+            return client.require_format(PAYLOAD_SEARCH_FORMAT, "a definition with `search`").await;
+        }
         if self.wire.steps.iter().any(has_key) {
             return client.require_format(KEYS_FORMAT, "a definition with `key`").await;
         }
@@ -416,6 +432,8 @@ mod tests {
             .cancelled("CANCELLED")
             .cancelled_event("events")
             .review(Review::new("REVIEW").owner("team").queue("review").after(second * 4))
+            .search("input.customer")
+            .search("steps.pay.output.id")
             .retention(second * 5);
         let step = |name: &str| v1::SagaStep { name: name.to_owned(), ..Default::default() };
         let after = |steps: &[&str]| Some(v1::SagaAfter { steps: steps.iter().map(|&step| step.to_owned()).collect() });
@@ -454,6 +472,7 @@ mod tests {
             }),
             retention: seconds(5),
             events: None,
+            search: vec!["input.customer".to_owned(), "steps.pay.output.id".to_owned()],
         };
         assert_eq!(built.clone().into_proto(), expected);
         assert_eq!(Definition::from(expected), built);

@@ -55,7 +55,7 @@ impl DefinitionInfo {
 
 impl Admin {
     /// Stores the definition of a saga. If it differs from the newest version, it becomes the next version. Sagas that
-    /// have started keep the version with which they began.
+    /// have started keep their version until [`Admin::migrate_sagas`] moves them.
     ///
     /// ```no_run
     /// # use std::time::Duration;
@@ -74,8 +74,8 @@ impl Admin {
     /// # Errors
     /// [`Reason::Invalid`](crate::Reason::Invalid) if the steps do not fit together: the text says what to change.
     /// [`Reason::SagasFull`](crate::Reason::SagasFull) if there are too many definitions, or versions of this one.
-    /// [`Reason::Upgrading`](crate::Reason::Upgrading) if it has conditions, items or events, and the cluster's upgrade to a version
-    /// that knows them is not finalized. Otherwise as for every change.
+    /// [`Reason::Upgrading`](crate::Reason::Upgrading) if it has conditions, items, events or `search`, and the cluster's upgrade to a
+    /// version that knows them is not finalized. Otherwise as for every change.
     pub async fn put_saga_definition(&self, definition: Definition) -> Result<StoredDefinition, Error> {
         definition.check_format(self.client()).await?;
         let definition = definition.into_proto();

@@ -95,6 +95,27 @@ pub struct SagaDetails {
     /// Why a marked saga is halted: `deadline`, `cancelled`, `failure`, `unproven` or `undone`. No step starts until an operator
     /// [retries](super::Saga::retry) it or [cancels it by force](super::CancelCall::force).
     pub halted_by: Option<String>,
+    /// The keys that the [`search`](super::Definition::search) of its definition has given; empty without
+    /// [`GetCall::with_payloads`].
+    pub payload_search_keys: Vec<String>,
+    /// The paths of that `search` that gave no key, or not all of their keys. A list of sagas leaves them out.
+    pub search_gaps: Vec<SearchGap>,
+}
+
+/// A path of a definition's [`search`](super::Definition::search) that gave no key, or not all of its keys.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SearchGap {
+    /// The path.
+    pub path: String,
+    /// Why, such as `it is a boolean`. It never quotes the value.
+    pub reason: String,
+}
+
+impl SearchGap {
+    fn from_wire(gap: v1::SagaSearchGap) -> Self {
+        Self { path: gap.path, reason: gap.reason }
+    }
 }
 
 /// What has made a saga compensate.
@@ -124,6 +145,8 @@ impl SagaDetails {
             failing: saga.failing,
             marked: saga.marked,
             halted_by: wire::maybe_text(take(&mut saga.halted_by)),
+            payload_search_keys: take(&mut saga.payload_search_keys),
+            search_gaps: take(&mut saga.search_gaps).into_iter().map(SearchGap::from_wire).collect(),
             failure: saga.failure.take().map(|v1::SagaFailure { step, code, text }| SagaFailure { step, code, text }),
             current: StepDetails::all(take(&mut saga.current)),
             info: SagaInfo {
@@ -149,6 +172,8 @@ impl From<SagaInfo> for SagaDetails {
             failure: None,
             marked: false,
             halted_by: None,
+            payload_search_keys: Vec::new(),
+            search_gaps: Vec::new(),
         }
     }
 }

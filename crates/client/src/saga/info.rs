@@ -137,7 +137,7 @@ pub struct SagaInfo {
     pub phase_since: SystemTime,
     /// When it is cancelled if it has not reached its pivot. `None`: the pivot has begun, or the saga has ended.
     pub deadline: Option<SystemTime>,
-    /// Its search keys.
+    /// The search keys of its start. See also [`SagaDetails::payload_search_keys`](super::SagaDetails::payload_search_keys).
     pub search_keys: Vec<String>,
     /// Whether it is a shadow.
     pub shadow: bool,
@@ -313,7 +313,7 @@ pub struct SagaEvent {
     pub at: SystemTime,
     /// What happened: `started`, `step_started`, `step_done`, `step_failed`, `step_unknown`, `step_early`, `step_skipped`,
     /// `undo_started`, `undone`, `stuck`, `retried`, `given_up`, `cancelled`, `deadline`, `overdue`, `not_published`,
-    /// `completed`, `compensated`. More may come.
+    /// `migrated`, `completed`, `compensated`. More may come.
     pub event_type: String,
     /// The step; empty: it is about the whole saga.
     pub step: String,
