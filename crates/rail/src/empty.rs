@@ -156,6 +156,7 @@ fn effect(path: &[&str]) -> Option<&'static str> {
         ["schedules", _, "time_zone"] => ", so it is UTC",
         [.., "steps", "undo"] => ", so this step is never undone",
         [.., "steps", "after"] => ", so this step waits for no other",
+        ["sagas", _, "search"] => ", so payloads give no search keys",
         [.., "publish"] => ", so no event is published",
         [.., "review", "queue"] => ", so no queue hears of stuck sagas",
         [.., "key_by"] => ", so keys are off, and their limits do not apply to new messages",

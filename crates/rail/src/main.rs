@@ -4,7 +4,7 @@
 //! - `demo`: `rail demo`;
 //! - [`ticketrail_cli`]: `rail msg`, `rail work`, and what all commands share;
 //! - [`view`]: printing; [`settings`]: a queue's settings on the command line, in files and in output; [`yaml`]: reads YAML;
-//!   [`toml_text`]: writes TOML;
+//!   [`toml_text`]: writes TOML; [`progress`]: a progress bar;
 //! - [`empty`]: warns of empty values; [`key_advice`]: warns of keys that protect less than it seems;
 //! - [`store`]: object storage; [`metrics`]: serves those of a relay, an archiver or a standby;
 //! - [`topology`]: queues and namespaces in a file, and how they differ from those of the server; [`saga_file`]: definitions of
@@ -19,6 +19,7 @@ mod empty;
 mod key_advice;
 mod metrics;
 mod partial_view;
+mod progress;
 #[cfg(test)]
 mod reference;
 mod saga_file;

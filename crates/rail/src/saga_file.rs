@@ -178,10 +178,10 @@ impl<'a> Part<'a> {
         self.find(key).map(count).transpose()
     }
 
-    /// The names of a list.
-    fn names(self, key: &str) -> Read<Option<Vec<&'a str>>> {
+    /// The texts of a list. `what` says what they are.
+    fn texts(self, key: &str, what: &str) -> Read<Option<Vec<&'a str>>> {
         let Some(part) = self.find(key) else { return Ok(None) };
-        let wrong = |node| Part(node).not(&format!("{key} as a list of steps such as [pay]"));
+        let wrong = |node| Part(node).not(&format!("{key} as a list of {what}"));
         let Value::List(items) = &part.0.value else { return Err(wrong(part.0)) };
         items.iter().map(|item| item.as_text().ok_or_else(|| wrong(item))).collect::<Read<_>>().map(Some)
     }
@@ -195,7 +195,7 @@ fn with<T, V>(target: T, value: Option<V>, set: impl FnOnce(T, V) -> T) -> T {
     }
 }
 
-const KEYS: [&str; 7] = ["saga", "deadline", "steps", "events", "cancelled", "review", "retention"];
+const KEYS: [&str; 8] = ["saga", "deadline", "steps", "events", "cancelled", "review", "retention", "search"];
 const STEP_KEYS: [&str; 19] = [
     "name",
     "after",
@@ -243,6 +243,8 @@ fn definition(name: String, root: Part<'_>) -> Read<Definition> {
         let review = with(review, node.text("queue")?, Review::queue);
         definition = definition.review(with(review, node.time("after")?, Review::after));
     }
+    let search = root.texts("search", "paths such as [input.customer]")?.unwrap_or_default();
+    definition = search.into_iter().fold(definition, Definition::search);
     Ok(with(definition, root.time("retention")?, Definition::retention))
 }
 
@@ -302,7 +304,7 @@ fn step(node: Part<'_>) -> Read<Step> {
     let step = with(bare_step(node)?, node.filled("when")?, Step::when);
     let step = with(step, node.filled("done_on")?, Step::done_on);
     let step = with(step, node.filled("fail_on")?, Step::fail_on);
-    let step = with(step, node.names("after")?, Step::after);
+    let step = with(step, node.texts("after", "steps such as [pay]")?, Step::after);
     let step = with(step, node.text("undo")?, Step::undo);
     let step = with(step, node.filled("key")?, Step::key);
     let step = with(step, node.text("status")?, Step::status);
@@ -341,6 +343,9 @@ steps:
 cancelled: { status: CANCELLED }
 review: { status: REVIEW, owner: orders-team, queue: orders.review, after: 24h }
 retention: 7d
+search:
+  - input.customer
+  - steps.check.output.case
 ";
 
     #[test]
@@ -357,7 +362,9 @@ retention: 7d
             .step(Step::queue("notify", "notify").optional())
             .cancelled("CANCELLED")
             .review(Review::new("REVIEW").owner("orders-team").queue("orders.review").after(seconds(86_400)))
-            .retention(seconds(7 * 86_400));
+            .retention(seconds(7 * 86_400))
+            .search("input.customer")
+            .search("steps.check.output.case");
         assert_eq!(read.definition, expected);
     }
 
@@ -384,6 +391,7 @@ retention: 7d
             ("definition.steps[3].name", 10),
             ("definition.steps[3].queue", 10),
             ("definition.review.after", 14),
+            ("definition.search[1]", 18),
         ] {
             assert_eq!(read.line_of(field), line, "{field}");
         }
@@ -410,6 +418,7 @@ retention: 7d
             ("wait: 10s", "steps: [{name: a, queue: a}]", 11, "add `each:"),
             ("wait: 10s", "each: input.a, steps: [\n      {name: b, each: item.b}]", 12, "lists do not nest"),
             ("retention: 7d", "events: {start: Placed}", 15, "add `queue: order.events`"),
+            ("- input.customer", "- [input.customer]", 17, "search as a list of paths"),
             ("{ name: rest, wait: 10s }", "{ wait: 10s }", 11, "add `name:`"),
         ] {
             let text = ORDER.replacen(from, to, 1);

@@ -13,6 +13,7 @@ pub(crate) mod queue_workers;
 pub(crate) mod saga;
 pub(crate) mod saga_change;
 pub(crate) mod saga_graph;
+pub(crate) mod saga_migration;
 pub(crate) mod saga_preview;
 pub(crate) mod saga_step;
 pub(crate) mod saga_stuck;

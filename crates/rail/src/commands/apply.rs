@@ -108,6 +108,11 @@ async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<E
         done += batch.len();
     }
     output::say(format!("{done} changes made"));
+    for change in &changes {
+        if let Action::PutSaga { file, is_new: false } = &change.action {
+            super::saga::advise_of_older(&client.in_namespace(&change.namespace), file.definition.name()).await;
+        }
+    }
     Ok(Exit::Ok)
 }
 

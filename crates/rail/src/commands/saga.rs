@@ -6,6 +6,8 @@ mod file;
 mod graph;
 mod keys;
 pub(super) mod list;
+mod migrate;
+mod older;
 mod retry;
 mod selection;
 mod show;
@@ -21,6 +23,7 @@ use ticketrail_client::saga::Saga;
 pub(super) use self::events::advise_of_events;
 pub(super) use self::file::advise;
 pub(super) use self::keys::KeySources;
+pub(super) use self::older::advise_of_older;
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
@@ -38,7 +41,7 @@ pub(crate) struct SagaArgs {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Store definitions from files; running sagas keep the version they started with
+    /// Store definitions from files; running sagas keep their version until they are migrated
     Apply {
         /// A file in YAML or JSON with one definition; `-` is stdin
         #[arg(required = true, value_name = "FILE")]
@@ -81,6 +84,8 @@ enum Verb {
     Retry(retry::Retry),
     /// Cancel a saga: its steps are undone; with --all --force, every saga that is stuck after a restore
     Cancel(cancel::Cancel),
+    /// Move unfinished sagas to another version of their definition; each moves only if that version could have reached its state
+    Migrate(migrate::Migrate),
     /// List the steps that need attention: since when, why, their owner, and the command that retries them
     Stuck {
         /// The definition [default: all]
@@ -160,6 +165,7 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
         }
         Verb::Retry(args) => retry::run(client, args, format).await?,
         Verb::Cancel(args) => cancel::run(client, args, format).await?,
+        Verb::Migrate(args) => return migrate::run(client, args, format).await,
         Verb::Stuck { definition, limit } => {
             list::stuck(client, definition, limit, format).await?;
         }

@@ -21,6 +21,8 @@ pub(crate) struct SagaTable {
     #[serde(skip_serializing_if = "Option::is_none")]
     review: Option<ReviewTable>,
     pub(crate) steps: Vec<StepTable>,
+    #[serde(skip_serializing_if = "is_default")]
+    search: Vec<String>,
 }
 
 /// The queue whose messages drive the sagas.
@@ -180,6 +182,7 @@ impl SagaTable {
                 after: span(it.after),
             }),
             steps,
+            search: wire.search,
         }
     }
 

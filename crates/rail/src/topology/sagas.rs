@@ -53,8 +53,8 @@ pub(super) fn change(namespace: &str, found: Option<&Definition>, file: &SagaFil
     if found.as_ref() == Some(&wanted) {
         return None;
     }
-    let mut differences =
-        compare::differences(&["deadline", "retention", "events", "cancelled", "review"], found.as_ref(), &wanted);
+    let settings = ["deadline", "retention", "events", "cancelled", "review", "search"];
+    let mut differences = compare::differences(&settings, found.as_ref(), &wanted);
     let (from, to) = (found.as_ref().map(|found| names(&found.steps)), Some(names(&wanted.steps)));
     if from != to {
         differences.push(Difference { setting: "steps", from, to });

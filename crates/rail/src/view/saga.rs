@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use serde::Serialize;
-use ticketrail_client::saga::{DefinitionInfo, Phase, SagaCounts, SagaDetails, SagaEvent};
+use ticketrail_client::saga::{DefinitionInfo, Phase, SagaCounts, SagaDetails, SagaEvent, SearchGap};
 
 use super::saga_step::{StepLine, current_step, last_failure, past_attempts, payload};
 use super::saga_waits::{self, Around, Wait};
@@ -194,6 +194,18 @@ pub(crate) struct SagaCard {
     /// Why it is being undone, or was.
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<SagaFailureView>,
+    /// The keys that the `search` of its definition has given, if payloads were asked for.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    payload_search_keys: Vec<String>,
+    /// The paths of that `search` that gave no key, or not all of their keys.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    search_gaps: Vec<SearchGapView>,
+}
+
+#[derive(Debug, Serialize)]
+struct SearchGapView {
+    path: String,
+    reason: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -208,6 +220,7 @@ impl SagaCard {
     pub(crate) fn new(info: &SagaDetails, around: &Around, with_payloads: bool, now: SystemTime) -> Self {
         let (input, input_base64) = payload(&info.input, with_payloads);
         let waits = saga_waits::waits(info, around);
+        let gap = |gap: &SearchGap| SearchGapView { path: gap.path.clone(), reason: gap.reason.clone() };
         let mut deadlines = saga_waits::deadlines(info, around, now).into_iter();
         Self {
             saga: SagaLine::new(info),
@@ -230,11 +243,22 @@ impl SagaCard {
                 code: failure.code,
                 text: failure.text,
             }),
+            payload_search_keys: info.payload_search_keys.clone(),
+            search_gaps: info.search_gaps.iter().map(gap).collect(),
         }
     }
 }
 
 impl SagaCard {
+    /// When it started, and its version. Only a whole timeline without a migration proves that it started with that version.
+    fn start(&self) -> String {
+        let SagaLine { started_at, version, .. } = &self.saga;
+        match self.events_dropped > 0 || self.events.iter().any(|event| event.event_type == "migrated") {
+            true => format!("{started_at}; it now has version {version}"),
+            false => format!("{started_at} with version {version}"),
+        }
+    }
+
     /// What the last event says of a step that failed.
     fn why_failed(&self, step: &str) -> String {
         let is_failure =
@@ -276,10 +300,14 @@ impl Card for SagaCard {
         fields.extend(self.past_attempts.iter().map(|text| ("had failed", text.clone())));
         fields.push(("next deadline", self.next_deadline.clone().unwrap_or_else(|| "none".to_owned())));
         fields.extend(self.later_deadlines.iter().map(|what| ("then", what.clone())));
-        fields.push(("started", format!("{} with version {}", saga.started_at, saga.version)));
+        fields.push(("started", self.start()));
         if !saga.search_keys.is_empty() {
             fields.push(("search keys", saga.search_keys.join(", ")));
         }
+        if !self.payload_search_keys.is_empty() {
+            fields.push(("payload keys", self.payload_search_keys.join(", ")));
+        }
+        fields.extend(self.search_gaps.iter().map(|gap| ("search gap", format!("{}: {}", gap.path, gap.reason))));
         if saga.priority != DEFAULT_PRIORITY {
             fields.push(("priority", saga.priority.to_string()));
         }

@@ -44,6 +44,9 @@ pub(super) async fn apply(client: &Client, files: &[PathBuf], dry_run: bool, for
         lines.push(DefinitionLine::new(&admin.saga_definition(&name).await?, client.saga(&name).counts().await?));
     }
     output::list(format, &lines)?;
+    for name in read.iter().map(|file| file.definition.name()).collect::<BTreeSet<_>>() {
+        super::advise_of_older(client, name).await;
+    }
     Ok(Exit::Ok)
 }
 

@@ -49,7 +49,7 @@ pub(super) struct Ls {
 
 /// The phase of a saga.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-enum PhaseArg {
+pub(super) enum PhaseArg {
     Running,
     Compensating,
     Completed,

@@ -1,0 +1,90 @@
+//! Which sagas a migration without ids is about.
+
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
+use ticketrail_client::saga::{ListCall, Phase, Saga};
+
+use crate::commands::saga::list::PhaseArg;
+use crate::exit::Failure;
+use crate::parse;
+
+#[derive(Debug, Args)]
+#[group(id = "filter")]
+pub(super) struct Filter {
+    /// Every unfinished saga. One of a newer version than the target moves back only with --from, or by its id
+    #[arg(long)]
+    all: bool,
+    /// Only sagas of this version
+    #[arg(long, value_name = "VERSION", value_parser = super::version)]
+    pub(super) from: Option<u32>,
+    /// Only sagas in this phase
+    #[arg(long, value_enum)]
+    phase: Option<PhaseArg>,
+    /// Only sagas with this status
+    #[arg(long, value_name = "STATUS", value_parser = NonEmptyStringValueParser::new())]
+    status: Option<String>,
+    /// Only sagas with a step or an undo that has failed 5 times or more, and is not stuck yet
+    #[arg(long)]
+    failing: bool,
+    /// Only sagas with a step that needs attention
+    #[arg(long)]
+    stuck: bool,
+    /// Only sagas with this search key or id
+    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    search: Option<String>,
+    /// Only sagas that have been in their phase for at least this long
+    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    older_than: Option<Duration>,
+}
+
+impl Filter {
+    pub(super) fn is_set(&self) -> bool {
+        let Self { all, from, phase, status, failing, stuck, search, older_than } = self;
+        let values = [from.is_some(), phase.is_some(), status.is_some(), search.is_some(), older_than.is_some()];
+        *all || *failing || *stuck || values.contains(&true)
+    }
+
+    /// Refuses a filter under which no saga could ever move.
+    pub(super) fn check(&self, to: u32, dry_run: bool) -> Result<(), Failure> {
+        if self.from == Some(to) {
+            let what = format!("expected two versions, but --from and --to are both {to}");
+            return Err(Failure::usage(what, "give the version that the sagas have now to --from"));
+        }
+        match self.phase.map(Phase::from) {
+            Some(phase) if phase.is_final() && !dry_run => Err(Failure::usage(
+                format!("expected unfinished sagas, but those that are {} have ended", phase.as_str()),
+                "add --dry-run to list the undos that they have missed",
+            )),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// The lists that hold the sagas. Their phases are in the order in which a saga passes them, so one that changes its phase
+    /// while they are read is in a later list.
+    pub(super) fn lists(&self, sagas: &Saga, with_ended: bool) -> Vec<ListCall> {
+        let mut list = sagas.list().page_size(1_000);
+        if let Some(status) = &self.status {
+            list = list.status(status);
+        }
+        if self.failing {
+            list = list.failing();
+        }
+        if self.stuck {
+            list = list.stuck();
+        }
+        if let Some(key) = &self.search {
+            list = list.search_key(key);
+        }
+        if let Some(age) = self.older_than {
+            list = list.older_than(age);
+        }
+        [Phase::Running, Phase::Compensating, Phase::Completed, Phase::Compensated]
+            .into_iter()
+            .filter(|phase| with_ended || !phase.is_final())
+            .filter(|phase| self.phase.is_none_or(|only| Phase::from(only) == *phase))
+            .map(|phase| list.clone().phase(phase))
+            .collect()
+    }
+}

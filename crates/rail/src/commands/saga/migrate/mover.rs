@@ -1,0 +1,195 @@
+//! Finds the sagas of a migration, and sends them to the server batch by batch. It stores nothing, so it can stop at any point.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ticketrail_client::saga::{Migration, MigrationCause, MigrationOutcome, SagaInfo, SagaMigration};
+use ticketrail_client::{Client, Error, Reason};
+use tokio::time::Instant;
+
+use super::Migrate;
+use crate::progress::Progress;
+use crate::view::saga_migration::{Heading, MigrationCard, MigrationLine};
+
+/// How often the sagas are listed at most. If new ones keep matching the filter, no look is the last.
+const LOOKS: usize = 10;
+/// The first and the longest pause before sagas with a leased message are tried again. Each attempt is a log entry.
+const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+
+/// Whether a saga is a shadow, and its id.
+type Key = (bool, String);
+
+pub(super) struct Mover<'a> {
+    client: &'a Client,
+    args: &'a Migrate,
+    /// The last result for each saga.
+    results: BTreeMap<Key, MigrationLine>,
+    /// The sagas whose last result is `leased`.
+    leased: BTreeSet<Key>,
+    /// How many unfinished sagas had the target version at the first look.
+    at_target: usize,
+    /// Whether a dry run asks for outputs. It does until it is denied them.
+    with_outputs: bool,
+    /// Whether the last look still found new sagas.
+    has_more: bool,
+    progress: Progress,
+}
+
+impl<'a> Mover<'a> {
+    pub(super) fn new(client: &'a Client, args: &'a Migrate) -> Self {
+        Self {
+            client,
+            args,
+            results: BTreeMap::new(),
+            leased: BTreeSet::new(),
+            at_target: 0,
+            with_outputs: args.dry_run,
+            has_more: false,
+            progress: Progress::new(),
+        }
+    }
+
+    pub(super) async fn run(&mut self) -> Result<(), Error> {
+        if self.args.ids.is_empty() {
+            self.send_selected().await?;
+        } else {
+            self.send_named().await?;
+        }
+        if self.args.dry_run { Ok(()) } else { self.retry_leased().await }
+    }
+
+    /// What has happened so far. `has_finished`: [`Mover::run`] has succeeded.
+    pub(super) fn into_card(self, has_finished: bool) -> MigrationCard {
+        let heading = Heading {
+            definition: self.args.definition.clone(),
+            to_version: self.args.to,
+            dry_run: self.args.dry_run,
+            complete: has_finished && !self.has_more,
+            with_outputs: self.with_outputs,
+            by_id: !self.args.ids.is_empty(),
+            at_target: self.at_target,
+        };
+        MigrationCard::new(heading, self.results.into_values().collect())
+    }
+
+    async fn send_named(&mut self) -> Result<(), Error> {
+        let Migrate { definition, to, ids, shadow, dry_run, .. } = self.args;
+        if ids.len() > Migration::BATCH && !dry_run {
+            // A malformed id is refused before the batches ahead of it have moved.
+            self.client.admin().migrate_sagas(&Migration::new(definition, *to).dry_run(), ids).await?;
+        }
+        self.send(ids.iter().map(|id| (*shadow, id.clone())).collect()).await
+    }
+
+    /// Looks again after each round, since a saga may have come to match the filter meanwhile.
+    async fn send_selected(&mut self) -> Result<(), Error> {
+        for look in 0..LOOKS {
+            let (found, at_target) = self.look().await?;
+            if look == 0 {
+                self.at_target = at_target;
+            }
+            self.has_more = !found.is_empty() && !self.args.dry_run;
+            self.send(found).await?;
+            if !self.has_more {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// The selected sagas that have no result yet, and the number of unfinished ones that have the target version.
+    async fn look(&mut self) -> Result<(BTreeSet<Key>, usize), Error> {
+        let Migrate { definition, to, filter, dry_run, .. } = self.args;
+        let (mut found, mut at_target, mut listed) = (BTreeSet::new(), 0, 0);
+        for list in filter.lists(&self.client.saga(definition), *dry_run) {
+            let mut next = Some(String::new());
+            while let Some(token) = next {
+                let page = list.clone().after(token).await?;
+                listed += page.sagas.len();
+                self.progress.count("listing", listed);
+                for saga in page.sagas.iter().filter(|saga| filter.from.is_none_or(|from| from == saga.version)) {
+                    at_target += usize::from(saga.version == *to && !saga.is_finished());
+                    found.extend(self.select(saga));
+                }
+                next = page.next;
+            }
+        }
+        Ok((found, at_target))
+    }
+
+    /// The key of a listed saga, if the server is to be asked about it.
+    fn select(&mut self, saga: &SagaInfo) -> Option<Key> {
+        let key = (saga.shadow, saga.key.id.clone());
+        // A shadow has had no effect, so it has missed no undo.
+        if saga.version == self.args.to || (saga.shadow && saga.is_finished()) || self.results.contains_key(&key) {
+            return None;
+        }
+        if saga.version < self.args.to || self.args.filter.from.is_some() {
+            return Some(key);
+        }
+        if !saga.is_finished() {
+            self.results.insert(key, MigrationLine::newer(saga));
+        }
+        None
+    }
+
+    async fn retry_leased(&mut self) -> Result<(), Error> {
+        let (since, (mut delay, longest)) = (Instant::now(), RETRY_DELAYS);
+        while !self.leased.is_empty() {
+            let left = self.args.wait.saturating_sub(since.elapsed());
+            if left.is_zero() {
+                break;
+            }
+            self.progress.count("waiting for workers; sagas left:", self.leased.len());
+            tokio::time::sleep(delay.min(left)).await;
+            delay = longest.min(delay * 2);
+            self.send(self.leased.clone()).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends one batch at a time, which leaves the cluster room for its other work.
+    async fn send(&mut self, sagas: BTreeSet<Key>) -> Result<(), Error> {
+        let (mut done, what) = (0, if self.args.dry_run { "checking" } else { "moving" });
+        for shadow in [false, true] {
+            let ids: Vec<&str> = sagas.iter().filter(|key| key.0 == shadow).map(|key| key.1.as_str()).collect();
+            for batch in ids.chunks(Migration::BATCH) {
+                self.progress.bar(what, done, sagas.len());
+                for result in self.send_batch(shadow, batch).await? {
+                    self.record(shadow, result);
+                }
+                done += batch.len();
+            }
+        }
+        Ok(())
+    }
+
+    async fn send_batch(&mut self, shadow: bool, ids: &[&str]) -> Result<Vec<SagaMigration>, Error> {
+        let Migrate { definition, to, dry_run, reason, .. } = self.args;
+        let migration = Migration::new(definition, *to).reason(reason.as_deref().unwrap_or_default());
+        let migration = if shadow { migration.shadow() } else { migration };
+        let migration = if *dry_run { migration.dry_run() } else { migration };
+        let admin = self.client.admin();
+        if self.with_outputs {
+            match admin.migrate_sagas(&migration.clone().with_payloads(), ids.iter().copied()).await {
+                Err(error) if error.reason() == Some(&Reason::PermissionDenied) => self.with_outputs = false,
+                answered => return answered,
+            }
+        }
+        admin.migrate_sagas(&migration, ids.iter().copied()).await
+    }
+
+    fn record(&mut self, shadow: bool, mut result: SagaMigration) {
+        let key = (shadow, result.id.clone());
+        if result.cause == Some(MigrationCause::Leased) {
+            self.leased.insert(key.clone());
+        } else {
+            self.leased.remove(&key);
+        }
+        // It was listed, so it has ended and was forgotten since.
+        if result.outcome == MigrationOutcome::NotFound && self.args.ids.is_empty() {
+            result.outcome = MigrationOutcome::Ended;
+        }
+        self.results.insert(key, MigrationLine::new(result, shadow, self.with_outputs));
+    }
+}
