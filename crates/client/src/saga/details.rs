@@ -224,6 +224,8 @@ pub struct StepDetails {
     pub progress: bytes::Bytes,
     /// Whether it is stuck with the code `RESTORED`: see [`SagaDetails::halted_by`].
     pub restored: bool,
+    /// Whether it is stuck on a condition or a path that a migration has mended. A retry evaluates it again, also for a step with `each`.
+    pub asks_again: bool,
 }
 
 impl StepDetails {
@@ -250,6 +252,7 @@ impl StepDetails {
             items: step.items.take().map(ItemProgress::from_wire),
             no_worker: step.no_worker,
             restored: step.restored,
+            asks_again: step.asks_again,
             progress: take(&mut step.progress),
             held_by: wire::maybe_text(take(&mut step.held_by)),
             key_hold: step.key_hold.take().map(KeyHold::from_wire),

@@ -151,7 +151,7 @@ pub struct SagaMigration {
     pub moved_steps: Vec<String>,
     /// Whether a restore has marked the saga, and it is [halted](super::SagaDetails::halted_by) afterwards.
     pub halted: bool,
-    /// In a dry run, for a saga that has ended: the undos that the target version would have sent, and that were not sent.
+    /// The undos that the target version would have sent, and that the saga will not. For one that has ended, only a dry run has them.
     pub missed_undos: Vec<MissedUndo>,
     /// How many more of those there are, for which the answer had no room.
     pub missed_undos_omitted: u32,
@@ -248,14 +248,18 @@ pub enum MigrationCause {
     Restored,
     /// The change of its items would not fit into a log entry.
     TooLarge,
-    /// A worker holds a message that would have to move. Only this cause passes by itself: try again when the worker has answered.
+    /// A worker holds a message that would have to move. Try again when the worker has answered.
     Leased,
+    /// A step was attempted without an answer, and both its queue and its undo change.
+    Attempted,
+    /// The target's pauses last beyond the saga's deadline.
+    PastDeadline,
     /// A cause that this version does not know, by name.
     Other(String),
 }
 
 impl MigrationCause {
-    const KNOWN: [Self; 13] = [
+    const KNOWN: [Self; 15] = [
         Self::StepRemoved,
         Self::KindChanged,
         Self::OrderChanged,
@@ -269,6 +273,8 @@ impl MigrationCause {
         Self::Restored,
         Self::TooLarge,
         Self::Leased,
+        Self::Attempted,
+        Self::PastDeadline,
     ];
 
     /// The cause's name, such as `step_removed`.
@@ -287,6 +293,8 @@ impl MigrationCause {
             Self::Restored => "restored",
             Self::TooLarge => "too_large",
             Self::Leased => "leased",
+            Self::Attempted => "attempted",
+            Self::PastDeadline => "past_deadline",
             Self::Other(name) => name,
         }
     }
@@ -296,7 +304,7 @@ impl MigrationCause {
     }
 }
 
-/// An undo that the target version would have sent in a saga that has ended.
+/// An undo that the target version would have sent to its queue, and that the saga will not send there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MissedUndo {
@@ -308,11 +316,15 @@ pub struct MissedUndo {
     pub unknown: bool,
     /// The step's output; empty without [`Migration::with_payloads`].
     pub output: Bytes,
+    /// The other queue to which the saga's own version has sent the undo. Its worker may have undone the step.
+    pub sent_to: Option<String>,
+    /// Whether an operator has given that undo up.
+    pub given_up: bool,
 }
 
 impl MissedUndo {
     fn from_wire(undo: v1::SagaMissedUndo) -> Self {
-        let v1::SagaMissedUndo { step, queue, unknown, output } = undo;
-        Self { step, queue, unknown, output }
+        let v1::SagaMissedUndo { step, queue, unknown, output, sent_to, given_up } = undo;
+        Self { step, queue, unknown, output, sent_to: (!sent_to.is_empty()).then_some(sent_to), given_up }
     }
 }

@@ -61,7 +61,13 @@ async fn a_dry_run_is_a_read_and_its_results_are_complete() {
         cause: cause.into(),
         ..Default::default()
     };
-    let undo = v1::SagaMissedUndo { step: "pay".into(), queue: "void".into(), unknown: true, output: "p-1".into() };
+    let undo = v1::SagaMissedUndo {
+        step: "pay".into(),
+        queue: "void".into(),
+        unknown: true,
+        output: "p-1".into(),
+        ..Default::default()
+    };
     let ended = v1::SagaMigration {
         from_version: 1,
         phase: v1::SagaPhase::Compensated.into(),

@@ -56,8 +56,10 @@ struct Stuck {
     since: Option<SystemTime>,
     text: String,
     is_in_doubt: bool,
-    /// Whether it has `each`, and so can only be given up.
+    /// Whether it has `each`, and so cannot be marked as done.
     has_items: bool,
+    /// Whether a migration has mended its condition or its path.
+    asks_again: bool,
     can_be_cancelled: bool,
     /// The steps that a cancel by force would leave as they are.
     unreached: Vec<String>,
@@ -128,6 +130,7 @@ impl Groups {
                 text: event.map(|event| event.text.clone()).unwrap_or_default(),
                 is_in_doubt: !is_undo && doubt::is_in_doubt(saga, step),
                 has_items: plan_of(plan, &step.name).is_some_and(|plan| !plan.each.is_empty()),
+                asks_again: step.asks_again,
                 can_be_cancelled: saga.deadline.is_some() && !saga.marked,
                 unreached: warnings::unreached(saga, plan),
             });
@@ -187,7 +190,7 @@ impl Cause {
             return vec![(Verb::ContinueSaga, "Continue"), (Verb::UndoSaga, "Undo")];
         }
         let verbs = [
-            (!step.has_items, Verb::RetryStep, "Retry"),
+            (!step.has_items || step.asks_again, Verb::RetryStep, "Retry"),
             (!step.has_items, Verb::CompleteStep, "Mark as done"),
             (true, Verb::GiveUpStep, "Give up"),
             (step.can_be_cancelled, Verb::CancelSaga, "Cancel"),

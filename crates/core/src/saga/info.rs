@@ -184,6 +184,8 @@ pub struct SagaStepInfo {
     pub items: Option<SagaItems>,
     /// Whether it is stuck with the code `RESTORED`.
     pub restored: bool,
+    /// Whether a retry evaluates its condition and its path again, because a migration has mended them.
+    pub asks_again: bool,
 }
 
 /// The failed attempts of a step, or of its undo. They are kept after it has ended.

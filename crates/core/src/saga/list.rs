@@ -102,10 +102,15 @@ pub(crate) fn add_search_key(txn: &mut Txn<'_>, number: u64, record: &SagaRecord
     txn.overlay.put(keys::saga_search(&record.key.namespace, key, number), Vec::new());
 }
 
+/// The reverse.
+pub(crate) fn remove_search_key(txn: &mut Txn<'_>, number: u64, record: &SagaRecord, key: &str) {
+    txn.overlay.delete(keys::saga_search(&record.key.namespace, key, number));
+}
+
 /// Takes a finished saga off all lists.
 pub(crate) fn leave(txn: &mut Txn<'_>, number: u64, record: &SagaRecord) {
     txn.overlay.delete(phase_key(record.definition, record.phase, record.phase_since_ms, number));
     for key in record.all_search_keys() {
-        txn.overlay.delete(keys::saga_search(&record.key.namespace, key, number));
+        remove_search_key(txn, number, record, key);
     }
 }

@@ -7,6 +7,8 @@
 mod branches;
 mod check;
 mod follow;
+mod foresight;
+mod missed;
 mod progress;
 pub(crate) mod record;
 pub(crate) mod renumber;
@@ -63,21 +65,23 @@ pub struct MigrateSaga {
 
 /// Carries out a `MigrateSaga`.
 pub(crate) fn run(txn: &mut Txn<'_>, command: &MigrateSaga) -> Result<Answered, Error> {
-    batch(txn, command, |_, _, _| Ok(SagaMigration::default())).map(Answered::SagasMigrated)
+    batch(txn, command, Mode::Apply).map(Answered::SagasMigrated)
 }
 
 /// Carries it out in a transaction that is never finished, and also reports the undos that ended sagas have missed.
 pub(crate) fn dry_run(txn: &mut Txn<'_>, command: &MigrateSaga, with_payloads: bool) -> Result<SagasMigrated, Error> {
     txn.savepoint();
-    batch(txn, command, |txn, saga, target| undos::missed(txn, saga, target, with_payloads))
+    batch(txn, command, Mode::DryRun { with_payloads })
 }
 
-/// `of_ended` gives the details of a saga that has ended.
-fn batch(
-    txn: &mut Txn<'_>,
-    command: &MigrateSaga,
-    of_ended: impl Fn(&mut Txn<'_>, &Instance, &Plan) -> Result<SagaMigration, Fault>,
-) -> Result<SagasMigrated, Error> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Mode {
+    Apply,
+    DryRun { with_payloads: bool },
+}
+
+fn batch(txn: &mut Txn<'_>, command: &MigrateSaga, mode: Mode) -> Result<SagasMigrated, Error> {
+    let with_payloads = mode == Mode::DryRun { with_payloads: true };
     let keys = keys_of(command)?;
     let target = target_of(txn, command)?;
     let share = txn.share(limits::MIGRATION_SHARE);
@@ -93,13 +97,20 @@ fn batch(
         let (from_version, phase) = (saga.record.version, saga.record.phase);
         let result = match saga.phase()? {
             _ if from_version == command.version => SagaMigration::default().with(MigrationOutcome::Duplicate),
+            SagaPhase::Completed | SagaPhase::Compensated if mode == Mode::Apply => {
+                SagaMigration::default().with(MigrationOutcome::Ended)
+            }
             SagaPhase::Completed | SagaPhase::Compensated => {
-                of_ended(txn, &saga, &target)?.with(MigrationOutcome::Ended)
+                missed::undos(txn, &saga, &target, with_payloads)?.with(MigrationOutcome::Ended)
             }
             SagaPhase::Running | SagaPhase::Compensating => match Move::checked(txn, &mut saga, &target) {
                 // It may need most of an entry, so it begins the next request.
                 Ok(checked) if checked.rows.are_many() && migrated.has_moved_any() => break,
-                Ok(checked) => checked.carry_out(txn, saga, command)?,
+                Ok(checked) => {
+                    let SagaMigration { missed_undos, missed_undos_omitted, .. } =
+                        missed::undos(txn, &saga, &target, with_payloads)?;
+                    SagaMigration { missed_undos, missed_undos_omitted, ..checked.carry_out(txn, saga, command)? }
+                }
                 Err(Stop::Refused(refusal)) => refusal.into(),
                 Err(Stop::Fault(fault)) => return Err(fault.into()),
             },
@@ -180,10 +191,11 @@ impl Move {
         check::steps(saga, &versions, &progress)?;
         check::events(txn, saga, target)?;
         let branches = Branches::of(txn, saga, &versions, &progress)?;
-        undos::check(saga, &versions, &progress)?;
+        check::deadline(txn, saga, &versions, &progress)?;
         let rows = Rows::of(txn, saga, &versions.numbers)?;
-        // Last, because only this refusal is worth another try.
+        // After the refusals that last, and before those that the answer of a worker can lift.
         follow::check_leases(txn, saga, &versions)?;
+        undos::check(saga, &versions, &progress)?;
         Ok(Self { versions, progress, branches, rows })
     }
 
@@ -200,7 +212,7 @@ impl Move {
         renumber::run(txn, &mut saga, &versions.numbers)?;
         saga.set_version(command.version, versions.target.clone());
         if progress.is_restored {
-            record::distrust_added(&mut saga, &versions);
+            record::distrust_new_steps(&mut saga, &versions);
         }
         saga.note(txn, SagaEventKind::Migrated, None, Why::reason(&text));
         saga.index_all(txn)?;
@@ -208,6 +220,7 @@ impl Move {
         let before = follow::Before::of(&saga);
         let moved = follow::messages(txn, &mut saga, &versions.source.definition)?;
         follow::reviews(txn, &mut saga, &versions.source.definition)?;
+        follow::windows(txn, &mut saga, &versions)?;
         undos::add(txn, &mut saga, &versions, &progress)?;
         follow::optional_steps(txn, &mut saga, &versions, &branches)?;
         if proves_again {

@@ -18,7 +18,7 @@ use crate::saga::{announce, clock, review};
 use crate::state::Txn;
 
 /// The code of a step whose condition, list or time could not be read.
-const CONDITION: &str = "CONDITION";
+pub(crate) const CONDITION: &str = "CONDITION";
 
 /// What is known of a step that has ended without success.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -242,7 +242,8 @@ impl Instance {
 
     /// Lets the steps that wait for an undo, or for checks, ask again: those of one item, or else all.
     pub(crate) fn end_deferrals(&mut self, txn: &Txn<'_>, item: Option<Item>) -> Result<(), Fault> {
-        if (self.expressions.is_empty() && self.record.proof.is_none()) || self.phase()? != SagaPhase::Running {
+        let may_defer = !self.expressions.is_empty() || self.record.proof.is_some() || self.record.migration.is_some();
+        if !may_defer || self.phase()? != SagaPhase::Running {
             return Ok(());
         }
         let items: Vec<Item> = match item {

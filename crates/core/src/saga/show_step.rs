@@ -48,6 +48,7 @@ impl Instance {
             past: self.past_attempts(txn, at, with_payloads)?,
             items: each.map(|each| self.show_list(txn, each)).transpose()?,
             restored: self.record.is_halted_at(at),
+            asks_again: open.asks_again,
         })
     }
 

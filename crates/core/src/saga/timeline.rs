@@ -61,6 +61,11 @@ impl<'a> Why<'a> {
 }
 
 impl Instance {
+    /// The event that says why a step is stuck, unless it has been dropped.
+    pub(crate) fn stuck_event(&self, at: At) -> Option<&EventRecord> {
+        self.record.events.iter().rfind(|event| event.kind == i32::from(SagaEventKind::Stuck) && event.at() == Some(at))
+    }
+
     /// Adds an event at the end of the timeline, unless it is the everyday life of an item: that would push all else out.
     pub(crate) fn note(&mut self, txn: &Txn<'_>, kind: SagaEventKind, at: Option<At>, why: Why<'_>) {
         use SagaEventKind::{StepDone, StepSkipped, StepStarted, UndoStarted, Undone};

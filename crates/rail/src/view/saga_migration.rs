@@ -165,7 +165,10 @@ impl MigrationCard {
             halted: sagas.iter().filter(|saga| saga.halted).count(),
             refusals,
             with_outputs,
-            with_missed_undos: sagas.iter().filter(|saga| saga.has_missed()).count(),
+            with_missed_undos: sagas
+                .iter()
+                .filter(|saga| saga.outcome == MigrationOutcome::Ended && saga.has_missed())
+                .count(),
             missed_undos: sagas.iter_mut().flat_map(|saga| std::mem::take(&mut saga.missed_undos)).collect(),
             sagas,
         }
@@ -279,7 +282,7 @@ impl Row for RefusalLine {
     }
 }
 
-/// An undo that the target version would have sent in a saga that has ended.
+/// An undo that the target version would have sent to its queue, and that the saga will not send there.
 #[derive(Debug, Serialize)]
 pub(crate) struct MissedUndoLine {
     id: String,
@@ -294,6 +297,11 @@ pub(crate) struct MissedUndoLine {
     output: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     output_base64: Option<String>,
+    /// The other queue to which the saga's own version has sent the undo.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sent_to: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    given_up: bool,
 }
 
 impl MissedUndoLine {
@@ -308,19 +316,25 @@ impl MissedUndoLine {
             unknown: undo.unknown,
             output,
             output_base64,
+            sent_to: undo.sent_to.clone(),
+            given_up: undo.given_up,
         }
     }
 }
 
 impl Row for MissedUndoLine {
-    const COLUMNS: &'static [&'static str] = &["ENDED SAGA", "STEP", "STATE", "MISSED UNDO", "OUTPUT"];
+    const COLUMNS: &'static [&'static str] = &["SAGA", "STEP", "STATE", "MISSED UNDO", "OUTPUT"];
 
     fn cells(&self) -> Vec<String> {
         let base64 = || self.output_base64.as_ref().map(|text| format!("base64:{text}"));
         vec![
             name(&self.id, self.shadow),
             self.step.clone(),
-            if self.unknown { "unknown" } else { "done" }.to_owned(),
+            match &self.sent_to {
+                Some(queue) if self.given_up => format!("undo given up in {queue}"),
+                Some(queue) => format!("undone by {queue}"),
+                None => if self.unknown { "unknown" } else { "done" }.to_owned(),
+            },
             self.queue.clone(),
             self.output.clone().or_else(base64).unwrap_or_default(),
         ]

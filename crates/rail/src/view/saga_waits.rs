@@ -241,9 +241,10 @@ fn help(saga: &SagaDetails, step: &StepDetails, around: &Around) -> Vec<(&'stati
         ("  or give it up", give_up)
     };
     let why = ("  why", why_stuck(saga, step));
-    match retry.zip(done) {
-        Some((retry, done)) => vec![why, ("  try it again", retry), ("  or it is done", done), give_up],
-        None => vec![why, ("  give it up", give_up.1)],
+    match (retry, done) {
+        (Some(retry), Some(done)) => vec![why, ("  try it again", retry), ("  or it is done", done), give_up],
+        (Some(retry), None) => vec![why, ("  try it again", retry), give_up],
+        (None, _) => vec![why, ("  give it up", give_up.1)],
     }
 }
 
@@ -299,9 +300,9 @@ fn stuck_event<'s>(saga: &'s SagaInfo, step: &StepStatus) -> Option<&'s SagaEven
 /// The commands with which a person can help a stuck step.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Help {
-    /// Tries it again; `None`: it has `each`, and can only be given up.
+    /// Tries it again; `None`: it has `each`, and no migration has mended it.
     pub(super) retry: Option<String>,
-    /// Says that it is done; `None` for the same reason.
+    /// Says that it is done; `None`: it has `each`.
     pub(super) done: Option<String>,
     /// Says that it will never be done. After a restore, this undoes the saga.
     pub(super) give_up: String,
@@ -323,7 +324,7 @@ impl Help {
         }
         let is_single = around.step(&step.name).is_none_or(|known| known.each.is_none());
         Self {
-            retry: is_single.then(|| of_step("retry", format!("{shadow}--reason WHY"))),
+            retry: (is_single || step.asks_again).then(|| of_step("retry", format!("{shadow}--reason WHY"))),
             done: is_single.then(|| of_step("complete", format!("{shadow}{undo}--reason WHY"))),
             give_up: of_step("complete", format!("{shadow}{undo}--give-up --reason WHY")),
         }

@@ -9418,6 +9418,7 @@ type SagaStepStatus struct {
 	Progress        []byte                 `protobuf:"bytes,20,opt,name=progress,proto3" json:"progress,omitempty"`
 	KeyHold         *KeyHold               `protobuf:"bytes,21,opt,name=key_hold,json=keyHold,proto3" json:"key_hold,omitempty"`
 	Restored        bool                   `protobuf:"varint,22,opt,name=restored,proto3" json:"restored,omitempty"`
+	AsksAgain       bool                   `protobuf:"varint,23,opt,name=asks_again,json=asksAgain,proto3" json:"asks_again,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -9602,6 +9603,13 @@ func (x *SagaStepStatus) GetKeyHold() *KeyHold {
 func (x *SagaStepStatus) GetRestored() bool {
 	if x != nil {
 		return x.Restored
+	}
+	return false
+}
+
+func (x *SagaStepStatus) GetAsksAgain() bool {
+	if x != nil {
+		return x.AsksAgain
 	}
 	return false
 }
@@ -12211,7 +12219,7 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\v\n" +
-	"\t_priority\"\xb6\a\n" +
+	"\t_priority\"\xd5\a\n" +
 	"\x0eSagaStepStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12:\n" +
 	"\x05state\x18\x02 \x01(\x0e2$.ticketrail.gosdk.wire.SagaStepStateR\x05state\x120\n" +
@@ -12237,7 +12245,9 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\aheld_by\x18\x13 \x01(\tR\x06heldBy\x12\x1a\n" +
 	"\bprogress\x18\x14 \x01(\fR\bprogress\x129\n" +
 	"\bkey_hold\x18\x15 \x01(\v2\x1e.ticketrail.gosdk.wire.KeyHoldR\akeyHold\x12\x1a\n" +
-	"\brestored\x18\x16 \x01(\bR\brestored\"\xe1\x01\n" +
+	"\brestored\x18\x16 \x01(\bR\brestored\x12\x1d\n" +
+	"\n" +
+	"asks_again\x18\x17 \x01(\bR\tasksAgain\"\xe1\x01\n" +
 	"\x10SagaPastAttempts\x12\x12\n" +
 	"\x04undo\x18\x01 \x01(\bR\x04undo\x12\x1a\n" +
 	"\bfailures\x18\x02 \x01(\x04R\bfailures\x12A\n" +

@@ -1285,6 +1285,7 @@ class SagaStepStatus(_Message):
     progress: bytes
     key_hold: KeyHold
     restored: bool
+    asks_again: bool
     def __init__(
         self,
         *,
@@ -1310,6 +1311,7 @@ class SagaStepStatus(_Message):
         progress: bytes | None = ...,
         key_hold: KeyHold | None = ...,
         restored: bool | None = ...,
+        asks_again: bool | None = ...,
     ) -> None: ...
 
 class SagaPastAttempts(_Message):

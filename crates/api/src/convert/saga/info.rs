@@ -151,6 +151,7 @@ fn step(step: SagaStepInfo) -> v1::SagaStepStatus {
         past,
         items,
         restored,
+        asks_again,
     } = step;
     let SagaStepAttempts { failures, last_failure, due, lease, progress, key_hold } = attempts;
     v1::SagaStepStatus {
@@ -178,6 +179,7 @@ fn step(step: SagaStepInfo) -> v1::SagaStepStatus {
         progress,
         key_hold: key_hold.map(crate::convert::key::hold),
         restored,
+        asks_again,
         // The state does not know these two. The service adds them.
         no_worker: false,
         held_by: String::new(),

@@ -71,7 +71,14 @@ fn result(id: String, migration: SagaMigration) -> v1::SagaMigration {
         Err(_) => v1::SagaMigrationOutcome::Unspecified,
     };
     let cause = cause.and_then(|cause| MigrationCause::try_from(cause).ok());
-    let missed = |MissedUndo { step, queue, unknown, output }| v1::SagaMissedUndo { step, queue, unknown, output };
+    let missed = |MissedUndo { step, queue, unknown, output, sent_to, given_up }| v1::SagaMissedUndo {
+        step,
+        queue,
+        unknown,
+        output,
+        sent_to,
+        given_up,
+    };
     v1::SagaMigration {
         id,
         outcome: outcome.into(),

@@ -191,6 +191,7 @@ pub(super) fn help(look: &Look, saga: &SagaInfo, plan: &[Plan], step: &StepDetai
             (Verb::CompleteStep.link(look, "Mark as done", object()))
             @if !is_stuck { (Verb::FailStep.link(look, "Mark as failed", object())) }
         }
+        @if has_items && step.asks_again { (Verb::RetryStep.link(look, "Retry", object())) }
         @if is_stuck { (Verb::GiveUpStep.link(look, "Give up", object())) }
     }
 }

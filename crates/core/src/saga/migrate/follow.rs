@@ -11,7 +11,7 @@ use crate::fault::{Fault, broken};
 use crate::ids::{Place, QueueId};
 use crate::keys;
 use crate::planted::{Bug, is_planted};
-use crate::query::SagaEventKind;
+use crate::query::SagaPhase;
 use crate::queue::dead_letter::Past;
 use crate::queue::message::{self as stored, MessageRecord, StateRecord, StoredMessage};
 use crate::queue::transition::Cause;
@@ -20,9 +20,9 @@ use crate::saga::at::At;
 use crate::saga::definition::{SagaDefinition, SagaStep};
 use crate::saga::instance::{Instance, OpenStep};
 use crate::saga::message::{self, Found, Work};
-use crate::saga::review;
 use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
+use crate::saga::{clock, review};
 use crate::state::Txn;
 
 fn queue_of(step: &SagaStep, undo: bool) -> &str {
@@ -115,12 +115,29 @@ pub(super) fn reviews(txn: &mut Txn<'_>, saga: &mut Instance, source: &SagaDefin
     }
     for open in saga.record.open.clone().into_iter().filter(|open| open.stuck) {
         open.review.map_or(Ok(()), |asked| review::take_back(txn, &asked))?;
-        let mut events = saga.record.events.iter();
-        let event =
-            events.rfind(|event| event.kind == i32::from(SagaEventKind::Stuck) && event.at() == Some(open.at()));
+        let event = saga.stuck_event(open.at());
         let why = event.map(|event| Why { code: &event.code, text: &event.text }).unwrap_or_default();
         let review = review::ask(txn, saga, open.at(), open.undo, why)?;
         saga.record.open_mut(open.at()).into_iter().for_each(|open| open.review = review);
+    }
+    Ok(())
+}
+
+/// Starts the windows that live steps have gained.
+pub(super) fn windows(txn: &mut Txn<'_>, saga: &mut Instance, versions: &Versions) -> Result<(), Fault> {
+    if saga.phase()? != SagaPhase::Running || saga.record.halt_cause().is_some() {
+        return Ok(());
+    }
+    let gained = versions.numbers.steps(versions.changed(|old, new| old.window_ms == 0 && new.window_ms > 0));
+    // From the pivot's first lease on, a step always has a clock. One that has stopped is over.
+    let gained = gained.filter(|_| !saga.has_begun_pivot());
+    let has_no_clock = |open: &OpenStep| !open.stuck && !open.undo && open.until_lease_ms == 0 && gained.has(open.step);
+    for at in Vec::from_iter(saga.record.open.iter().filter(|open| has_no_clock(open)).map(OpenStep::at)) {
+        let window_ms = saga.step(at.step)?.window_ms;
+        if let Some(open) = saga.record.open_mut(at) {
+            open.until_lease_ms = txn.header.lease_ms.saturating_add(window_ms);
+            clock::set_limit(txn, saga.number, open);
+        }
     }
     Ok(())
 }

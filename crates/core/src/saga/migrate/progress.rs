@@ -19,8 +19,12 @@ pub(super) struct Progress {
     pub begun: Steps,
     /// The other outer steps that an earlier cluster may have carried out.
     pub lost: Steps,
-    /// Whether an earlier cluster may have run the saga further.
+    /// Whether an earlier cluster may have run the saga further, in either direction.
+    pub may_repeat: bool,
+    /// Whether that holds for a saga that is running.
     pub is_restored: bool,
+    /// The outer and inner steps that this cluster has attempted without getting an answer.
+    pub unanswered: Steps,
     /// The outer and inner steps that may have had an effect.
     pub attempted: Steps,
     /// The items that have begun.
@@ -31,10 +35,11 @@ impl Progress {
     pub(super) fn of(txn: &mut Txn<'_>, saga: &Instance) -> Result<Self, Fault> {
         let (record, marks) = (&saga.record, saga.record.marks());
         let open = record.open.iter().filter(|open| open.item.is_none() && !record.is_halted_at(open.at()));
-        let begun = marks.ended() | Steps(record.early) | open.map(|open| open.step).collect();
-        let is_restored = saga.phase()? == SagaPhase::Running
-            && !record.key.shadow
-            && (record.restored.is_some() || repeated_starts::may_repeat_saga(txn, record));
+        let paused = saga.graph.all.filter(|step| record.kept_pause(step).is_some());
+        let begun = marks.ended() | Steps(record.early) | paused | open.map(|open| open.step).collect();
+        let may_repeat =
+            !record.key.shadow && (record.restored.is_some() || repeated_starts::may_repeat_saga(txn, record));
+        let is_restored = may_repeat && saga.phase()? == SagaPhase::Running;
         let matters = |step: &SagaStep| step.pivot || matches!(step.kind(), StepKind::Queue | StepKind::Each);
         let lost =
             saga.graph.all.without(begun).filter(|step| is_restored && saga.definition.step(step).is_some_and(matters));
@@ -42,6 +47,8 @@ impl Progress {
         let items = items(txn, saga)?;
         let mut attempted = marks.effective() | Steps(record.early).without(marks.failed) | lost;
         items.iter().for_each(|(_, marks)| attempted |= marks.effective());
+        let in_doubt = |marks: Marks| marks.unknown.without(marks.undone | marks.given_up);
+        let mut unanswered = items.iter().fold(in_doubt(marks), |all, (_, marks)| all | in_doubt(*marks));
         for open in record.open.iter().filter(|open| !open.undo) {
             let was_leased = match open.message.map(|place| message::look(txn, &place)).transpose()? {
                 Some(Found::Leased(..)) => true,
@@ -49,6 +56,9 @@ impl Progress {
                 Some(Found::Purged { was_leased }) => was_leased,
                 None => false,
             };
+            if was_leased {
+                unanswered.insert(open.step);
+            }
             if was_leased || is_restored {
                 attempted.insert(open.step);
             }
@@ -57,7 +67,13 @@ impl Progress {
             let unfinished = saga.graph.all.without(marks.done);
             unfinished.iter().filter_map(|each| saga.graph.chain(each)).for_each(|chain| attempted |= chain.all);
         }
-        Ok(Self { begun, lost, is_restored, attempted, items })
+        Ok(Self { begun, lost, may_repeat, is_restored, unanswered, attempted, items })
+    }
+
+    /// The outer and inner steps of a restored saga that are not done here, and may have ended in any way in the earlier cluster.
+    pub(super) fn unsettled(&self, saga: &Instance) -> Steps {
+        let outer = saga.graph.all.without(saga.record.marks().done).filter(|_| self.is_restored);
+        outer.iter().filter_map(|each| saga.graph.chain(each)).fold(outer, |all, chain| all | chain.all)
     }
 
     /// The inner steps that `select` finds in any item.

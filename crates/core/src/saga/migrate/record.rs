@@ -1,9 +1,11 @@
 //! What a saga keeps of its migrations.
 
 use super::Versions;
-use super::branches::{Branches, reads_otherwise};
+use super::branches::Branches;
+use super::foresight::reads_otherwise;
 use super::progress::Progress;
 use super::renumber::Numbers;
+use super::undos;
 use crate::saga::at::{At, Item};
 use crate::saga::definition::SagaStep;
 use crate::saga::instance::{Instance, SagaRecord, add};
@@ -94,14 +96,20 @@ pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progre
     let moved = changed(|old, new| old.queue != new.queue);
     add(&mut record.attempted_elsewhere, moved & if progress.is_restored { progress.attempted } else { unfinished });
     for open in saga.record.open.iter_mut().filter(|open| branches.unreadable.contains(&open.at())) {
-        open.asks_again |= changed(reads_otherwise).has(open.step);
+        // A gained undo lets a condition ask whether its step has failed.
+        open.asks_again |= changed(reads_otherwise).has(open.step) || !undos::gained(versions).is_empty();
     }
 }
 
-/// Notes the steps that a restored saga has gained. The earlier cluster may have completed it without them, so their failure proves
-/// nothing. The saga has been renumbered.
-pub(super) fn distrust_added(saga: &mut Instance, Versions { source, target, numbers }: &Versions) {
-    let kept = numbers.steps(Steps::first(source.definition.steps.len()));
-    let added = Steps::first(target.definition.steps.len()).without(kept);
-    add(&mut saga.record.migration.get_or_insert_default().attempted_elsewhere, added);
+/// Notes the steps of a restored saga that are new, or come before more steps now. The earlier cluster may have gone on without them,
+/// so their failure proves nothing. The saga has been renumbered.
+pub(super) fn distrust_new_steps(saga: &mut Instance, Versions { source, target, numbers }: &Versions) {
+    let keeps_place = |step: u32| {
+        let behind = numbers.step(step).map_or(Steps::NONE, |number| target.graph.behind(number));
+        (behind & numbers.steps(source.graph.all.without(source.graph.behind(step)))).is_empty()
+    };
+    let kept = Steps::first(source.definition.steps.len())
+        .filter(|step| keeps_place(source.graph.each_of(step).unwrap_or(step)));
+    let new = Steps::first(target.definition.steps.len()).without(numbers.steps(kept));
+    add(&mut saga.record.migration.get_or_insert_default().attempted_elsewhere, new);
 }

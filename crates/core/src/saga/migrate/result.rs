@@ -53,7 +53,7 @@ pub struct SagaMigration {
     /// Whether it has moved, and is halted.
     #[prost(bool, tag = "10")]
     pub halted: bool,
-    /// In a dry run, for a saga that has ended: the undos that the target would have sent.
+    /// The undos that the target would have sent, and that the saga will not. For one that has ended, only a dry run has them.
     #[prost(message, repeated, tag = "11")]
     pub missed_undos: Vec<MissedUndo>,
     /// How many more of those there are.
@@ -82,6 +82,12 @@ pub struct MissedUndo {
     /// Its output, if payloads were asked for.
     #[prost(bytes = "bytes", tag = "4")]
     pub output: Bytes,
+    /// The other queue to which the saga's own version has sent the undo; empty: it had none.
+    #[prost(string, tag = "5")]
+    pub sent_to: String,
+    /// Whether an operator has given that undo up.
+    #[prost(bool, tag = "6")]
+    pub given_up: bool,
 }
 
 /// The outcomes of a migration, with the numbers that replies hold.
@@ -130,6 +136,10 @@ pub enum MigrationCause {
     TooLarge = 12,
     /// A worker holds a message that would have to move.
     Leased = 13,
+    /// A step has had no answer, and both its queue and its undo change.
+    Attempted = 14,
+    /// The target's pauses last beyond the saga's deadline.
+    PastDeadline = 15,
 }
 
 impl MigrationCause {
@@ -149,6 +159,8 @@ impl MigrationCause {
             Self::Restored => "restored",
             Self::TooLarge => "too_large",
             Self::Leased => "leased",
+            Self::Attempted => "attempted",
+            Self::PastDeadline => "past_deadline",
         }
     }
 

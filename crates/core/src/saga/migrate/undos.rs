@@ -1,34 +1,32 @@
-//! The undos that a saga gains, and those that it has missed if it has ended.
-
-use prost::Message as _;
+//! The undos that a saga gains, or that move to another queue.
 
 use super::Versions;
-use super::progress::{self, Progress};
-use super::result::MigrationCause::{Restored, TooLarge};
-use super::result::{MissedUndo, SagaMigration, Stop};
+use super::progress::Progress;
+use super::result::MigrationCause::{Attempted, Restored, TooLarge};
+use super::result::Stop;
 use crate::fault::Fault;
 use crate::limits;
 use crate::query::{HaltCause, SagaPhase};
 use crate::saga::at::{At, Item};
-use crate::saga::definitions::Plan;
 use crate::saga::instance::{Instance, add as add_to, remove};
 use crate::saga::marks::Marks;
 use crate::saga::steps::Steps;
 use crate::state::Txn;
 
 /// The outer and inner steps that have an undo only in the target.
-fn gained(versions: &Versions) -> Steps {
+pub(super) fn gained(versions: &Versions) -> Steps {
     versions.changed(|old, new| old.undo.is_empty() && !new.undo.is_empty())
 }
 
 /// The steps that a running saga has gone on without, although they may have had an effect.
-fn in_doubt(marks: Marks) -> Steps {
+pub(super) fn in_doubt(marks: Marks) -> Steps {
     (marks.done & marks.unknown).without(marks.undone | marks.given_up)
 }
 
 /// Refuses a saga that could not send a gained undo correctly.
 pub(super) fn check(saga: &Instance, versions: &Versions, progress: &Progress) -> Result<(), Stop> {
     let (gained, marks, phase) = (gained(versions), saga.record.marks(), saga.phase()?);
+    check_moved(saga, versions, progress)?;
     if let Some(proof) = &saga.record.proof {
         let doubtful = if phase == SagaPhase::Compensating || saga.record.halt_cause() == Some(HaltCause::Undone) {
             // It has taken the steps that it did not reach for unknown, but only those that had an undo.
@@ -57,11 +55,39 @@ pub(super) fn check(saga: &Instance, versions: &Versions, progress: &Progress) -
         if progress.items.iter().filter(needs_place).count().saturating_add(each.open.len()) > limits::SAGA_OPEN_ITEMS {
             let (name, most) = (&saga.step(each.step)?.name, limits::SAGA_OPEN_ITEMS);
             let text = format!(
-                "the items of step {name} that are in doubt would be undone at once, but at most {most} items can be open; try again \
-                 when the step is done, or undo them by hand"
+                "the items of step {name} that are in doubt would be undone at once, but at most {most} items can be open; let the \
+                 saga end in its version, and undo them by hand"
             );
             return Err(TooLarge.at(name, text));
         }
+    }
+    Ok(())
+}
+
+/// Refuses to move an undo to workers that cannot know what has happened.
+fn check_moved(saga: &Instance, versions: &Versions, progress: &Progress) -> Result<(), Stop> {
+    let replaced = versions.changed(|old, new| old.queue != new.queue && old.undo != new.undo && !new.undo.is_empty());
+    // After a restore, such a saga halts for an operator.
+    if let Some(step) = (replaced & progress.unanswered).iter().find(|_| !progress.is_restored) {
+        let name = &saga.step(step)?.name;
+        let text = format!(
+            "step {name} was attempted without an answer, and both its queue and its undo change, so no worker of the target could \
+             undo that attempt; let its worker answer first, or complete the step by hand"
+        );
+        return Err(Attempted.at(name, text));
+    }
+    let marks = saga.record.marks();
+    let to_undo = |marks: Marks| marks.effective().without(marks.undone | marks.given_up);
+    let open: Steps = saga.record.open.iter().map(|open| open.step).collect();
+    let moved = versions.changed(|old, new| !old.undo.is_empty() && old.undo != new.undo)
+        & (to_undo(marks) | progress.in_any_item(to_undo) | open);
+    if let Some(step) = moved.iter().find(|_| progress.may_repeat && !progress.is_restored) {
+        let name = &saga.step(step)?.name;
+        let text = format!(
+            "step {name} may have been undone before the restore, which the worker of its new undo cannot know; run a worker on the \
+             old queue, or complete the undo by hand"
+        );
+        return Err(Restored.at(name, text));
     }
     Ok(())
 }
@@ -108,41 +134,4 @@ pub(super) fn add(
         }
     }
     Ok(())
-}
-
-/// The undos that the target would have sent for a saga that has ended.
-pub(super) fn missed(
-    txn: &mut Txn<'_>,
-    saga: &Instance,
-    target: &Plan,
-    with_payloads: bool,
-) -> Result<SagaMigration, Fault> {
-    let is_compensated = saga.phase()? == SagaPhase::Compensated;
-    let mut outer = saga.record.marks();
-    outer.done |= Steps(saga.record.early);
-    let items = progress::items(txn, saga)?.into_iter().map(|(item, marks)| (Some(item), marks));
-    let (mut result, mut bytes) = (SagaMigration::default(), 0usize);
-    for (item, marks) in [(None, outer)].into_iter().chain(items) {
-        let owed =
-            if is_compensated { marks.effective().without(marks.undone | marks.given_up) } else { in_doubt(marks) };
-        for at in owed.iter().map(|step| At { step, item }) {
-            let old = saga.step(at.step)?;
-            let new = target.definition.step_named(&old.name).filter(|new| old.undo.is_empty() && !new.undo.is_empty());
-            let Some(new) = new else { continue };
-            if bytes > limits::MIGRATION_ANSWER_BYTES {
-                result.missed_undos_omitted = result.missed_undos_omitted.saturating_add(1);
-                continue;
-            }
-            let output = with_payloads.then(|| saga.output(txn, at)).transpose()?.unwrap_or_default();
-            let undo = MissedUndo {
-                step: saga.name(at)?,
-                queue: new.undo.clone(),
-                unknown: marks.unknown.has(at.step),
-                output,
-            };
-            bytes = bytes.saturating_add(undo.encoded_len());
-            result.missed_undos.push(undo);
-        }
-    }
-    Ok(result)
 }

@@ -250,7 +250,9 @@ fn suggest(client: &Client, lines: &[StuckLine]) {
         output::say(format!("once the cause is fixed, retry them (`{all}` retries all of that definition):"));
         steps.iter().for_each(|line| output::say(format!("  {}", line.mend)));
         output::say("or record a manual resolution. For the first one:");
-        output::say(format!("  {}  # the work is done", first.done));
+        if !first.done.is_empty() {
+            output::say(format!("  {}  # the work is done", first.done));
+        }
         output::say(format!(
             "  {}  # the saga goes on without it, and later steps run; a pivot's saga is undone",
             first.give_up

@@ -94,8 +94,8 @@ pub(super) async fn run(client: &Client, args: Retry, format: Format) -> Result<
         let found = sagas(if selection.is_of_stuck() { list.stuck() } else { list }, usize::MAX).await?;
         for saga in each(client, &found).await? {
             let steps = all_steps(&saga).filter(|step| can_be_retried(step) && selection.has(&saga, step));
-            // An `each` whose list cannot be read can only be given up.
-            let steps = steps.filter(|step| step.restored || !lists.contains(&step.name));
+            // An `each` whose list cannot be read can only be given up, until a migration mends it.
+            let steps = steps.filter(|step| step.restored || step.asks_again || !lists.contains(&step.name));
             let steps = steps.filter(|step| {
                 only.as_ref().is_none_or(|only| step.name == *only || without_index(&step.name) == only)
             });
