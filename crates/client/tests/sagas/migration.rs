@@ -87,6 +87,7 @@ async fn a_dry_run_is_a_read_and_its_results_are_complete() {
     assert_eq!((ended.outcome, ended.phase, ended.from_version), (MigrationOutcome::Ended, Phase::Compensated, 1));
     let undo = &ended.missed_undos[0];
     assert_eq!((&*undo.step, &*undo.queue, undo.unknown, &*undo.output), ("pay", "void", true, &b"p-1"[..]));
+    assert_eq!((undo.sent_to.as_deref(), undo.given_up), (Some("old"), true));
     assert_eq!(ended.missed_undos_omitted, 3);
     assert_eq!(leased.cause, Some(MigrationCause::Leased));
     assert_eq!(newer.cause, Some(MigrationCause::Other("newer".into())));

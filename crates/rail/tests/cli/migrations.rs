@@ -222,7 +222,7 @@ fn more_sagas_than_a_page_holds_are_counted_and_moved() {
 const ACCESS: &str = r#"
 [identities.chief]
 tokens = ["sha256:9285827b8031a1dbe7d1d04eb8a08c8891ee424a8002cfc7dd2df3d82cbff611"]
-allow = [{ verbs = ["view", "read", "send", "operate", "configure"], namespace = "*" }]
+allow = [{ verbs = ["view", "read", "send", "receive", "operate", "configure"], namespace = "*" }]
 
 [identities.porter]
 tokens = ["sha256:f78b1bbdaafa735f1912927e79c9e160bcf40c8a86c9c1507bb4427fdfd9f452"]

@@ -112,7 +112,12 @@ impl Migrate {
             let (id, more) = (&saga.id, saga.missed_undos_omitted);
             output::say(format!("{id} has missed {more} more undos than are listed; `{show}` shows its items"));
         }
-        if !card.missed_undos.is_empty() && !card.with_outputs {
+        if !card.missed_undos.is_empty() && !self.dry_run {
+            let show = command("saga show", &["ID"], "--payloads");
+            output::say(format!(
+                "keep this list of missed undos, which no later run repeats; `{show}` has the outputs"
+            ));
+        } else if !card.missed_undos.is_empty() && !card.with_outputs {
             output::say("the outputs of the steps are left out: they need the permission `read`");
         }
         if card.has_leased() {
