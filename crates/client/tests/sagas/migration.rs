@@ -66,7 +66,8 @@ async fn a_dry_run_is_a_read_and_its_results_are_complete() {
         queue: "void".into(),
         unknown: true,
         output: "p-1".into(),
-        ..Default::default()
+        sent_to: "old".into(),
+        given_up: true,
     };
     let ended = v1::SagaMigration {
         from_version: 1,
