@@ -47,7 +47,9 @@ impl Apart {
                 self.note(put);
                 Ok(true)
             }
-            Command::DeleteSaga(_) | Command::ReviewSagas(_) | Command::TakeEvents(_) => Ok(true),
+            Command::DeleteSaga(_) | Command::MigrateSaga(_) | Command::ReviewSagas(_) | Command::TakeEvents(_) => {
+                Ok(true)
+            }
             Command::Commit(commit) => self.have_commit(view, commit),
             Command::Receive(receive) => {
                 let theirs = receive.queues.iter().filter(|queue| self.has(Some(queue))).count();

@@ -16,9 +16,11 @@ use ticketrail_history::format::{
 /// Converts a command.
 pub fn command(command: &Command) -> anyhow::Result<format::Command> {
     Ok(match command {
-        Command::PutSaga(_) | Command::DeleteSaga(_) | Command::ReviewSagas(_) | Command::TakeEvents(_) => {
-            format::Command::Apart
-        }
+        Command::PutSaga(_)
+        | Command::DeleteSaga(_)
+        | Command::MigrateSaga(_)
+        | Command::ReviewSagas(_)
+        | Command::TakeEvents(_) => format::Command::Apart,
         Command::Commit(commit) if !commit.saga.is_empty() => format::Command::Apart,
         // Where its copies are, only the state tells.
         Command::Commit(commit) if !commit.publish.is_empty() => format::Command::Publish { e: Vec::new() },
@@ -320,9 +322,11 @@ pub fn answered(answered: &Answered) -> anyhow::Result<Applied> {
             Applied::Removed { n: removed.count }
         }
         Answered::NamespaceChanged(_) => Applied::Namespace,
-        Answered::SagaStored(_) | Answered::SagaDeleted(_) | Answered::SagasReviewed(_) | Answered::EventsTaken(_) => {
-            Applied::Apart { kept: true, q: 0 }
-        }
+        Answered::SagaStored(_)
+        | Answered::SagaDeleted(_)
+        | Answered::SagasMigrated(_)
+        | Answered::SagasReviewed(_)
+        | Answered::EventsTaken(_) => Applied::Apart { kept: true, q: 0 },
         Answered::SchedulePut(_)
         | Answered::ScheduleDeleted(_)
         | Answered::SchedulePaused(_)

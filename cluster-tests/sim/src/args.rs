@@ -24,6 +24,8 @@ pub struct Args {
     pub plain: bool,
     /// Whether to run only seeds with sagas.
     pub sagas: bool,
+    /// Whether to run only seeds that move sagas to another version.
+    pub migrations: bool,
     /// Whether to run only seeds with keys.
     pub keys: bool,
     /// Whether to run only seeds that lose the region.
@@ -47,6 +49,7 @@ impl Args {
                 "--plain" => args.plain = true,
                 "--quiet" => args.quiet = true,
                 "--sagas" => args.sagas = true,
+                "--migrations" => args.migrations = true,
                 "--keys" => args.keys = true,
                 "--region" => args.region = true,
                 "--no-regressions" => args.no_regressions = true,

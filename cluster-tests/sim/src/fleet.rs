@@ -50,6 +50,8 @@ const EFFECTS: &[&str] = &[
     "sagas: steps of items undone",
     "sagas: steps undone in doubt",
     "sagas: steps declined",
+    "sagas: migrated during faults",
+    "sagas: steps moved to another queue",
     "checked: last slots taken",
     "checked: last credits taken",
     "checked: paused keys passed over",
@@ -91,7 +93,10 @@ fn run_in(args: &Args, program: &Path, dir: &Path) -> Result<ExitCode, String> {
     let regressions = if args.no_regressions { Vec::new() } else { regressions(REGRESSIONS)? };
     let chosen = |seed: &u64| {
         let options = Options::of(*seed);
-        (!args.sagas || options.sagas.is_some()) && (!args.keys || options.keys) && (!args.region || options.region)
+        (!args.sagas || options.sagas.is_some())
+            && (!args.migrations || options.migrations)
+            && (!args.keys || options.keys)
+            && (!args.region || options.region)
     };
     let seeds_to_run: Vec<u64> = (first..).filter(chosen).take(usize::try_from(seeds).unwrap_or(usize::MAX)).collect();
     let tasks = tasks(&regressions, &seeds_to_run);

@@ -46,6 +46,8 @@ pub struct Options {
     pub sagas: Option<u32>,
     /// Whether the sagas have conditions, items and steps in doubt.
     pub choices: bool,
+    /// Whether the sagas start with a wrong version of their definition, and are moved to a mended one.
+    pub migrations: bool,
     /// The number of charges at a partner with outages. `None`: there are none.
     pub charges: Option<u32>,
     /// Whether there are topics with a retention: catch-ups, replays, and sagas that events drive.
@@ -93,8 +95,10 @@ impl Options {
         if seed % 8 == 4 {
             kinds.extend(Kind::OF_PROXIES.repeat(2));
         }
-        // One seed in thirteen. None of `seeds/` is among them.
-        let choices = seed % 13 == 10;
+        // One seed in nineteen. None of `seeds/` is among them.
+        let migrations = seed % 19 == 16;
+        // One seed in thirteen, and half of those with migrations. None of `seeds/` is among them.
+        let choices = seed % 13 == 10 || (migrations && seed % 2 == 1);
         let options = Self {
             seed,
             latency_from_us,
@@ -116,8 +120,9 @@ impl Options {
             // One seed in ten. Nothing is drawn for it, and none of `seeds/` is among them, so that those stay what they were.
             events: (seed % 10 == 8).then_some(6),
             // One seed in nine, for the same reason.
-            sagas: (seed % 9 == 6 || choices).then_some(16),
+            sagas: (seed % 9 == 6 || choices || migrations).then_some(16),
             choices,
+            migrations,
             // One seed in eleven, for the same reason.
             charges: (seed % 11 == 5).then_some(60),
             // One seed in fifteen, for the same reason.
@@ -144,6 +149,7 @@ impl Options {
     fn of_region(mut self) -> Self {
         self.kinds.retain(|kind| !matches!(kind, Kind::Jump | Kind::Drift));
         let (events, sagas, charges, cursors, races, keys) = (None, None, None, false, false, false);
+        self.migrations = false;
         self.flush_age_ms /= 5;
         let second_group = self.seed.is_multiple_of(3);
         Self { region: true, skews_ms: [0; 3], second_group, events, sagas, charges, cursors, races, keys, ..self }
@@ -181,6 +187,9 @@ impl fmt::Display for Options {
                 "  {sagas} sagas{}",
                 if self.choices { " with conditions, items and steps in doubt" } else { "" }
             )?;
+        }
+        if self.migrations {
+            writeln!(f, "  the sagas are moved to another version")?;
         }
         if let Some(charges) = self.charges {
             writeln!(f, "  {charges} charges")?;
@@ -228,10 +237,11 @@ mod tests {
     }
 
     #[test]
-    fn no_recorded_seed_gets_keys() {
+    fn no_recorded_seed_gets_keys_or_migrations() {
         let regressions = include_str!("../seeds/regressions.txt").lines().map(|line| line.split(' ').next());
         let planted = include_str!("../seeds/planted.txt").lines().map(|line| line.split(' ').nth(1));
         let seeds: Vec<u64> = regressions.chain(planted).filter_map(|word| word?.parse().ok()).collect();
         assert!(seeds.len() > 40 && seeds.iter().all(|seed| !Options::of(*seed).keys), "{seeds:?}");
+        assert!(seeds.iter().all(|seed| !Options::of(*seed).migrations), "{seeds:?}");
     }
 }

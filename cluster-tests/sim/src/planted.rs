@@ -58,12 +58,19 @@ fn plant(bug: Bug) -> Result<(), String> {
     Err(format!("expected a build with the feature `planted` for {}; use `cargo xtask planted`", bug.name()))
 }
 
-/// The bugs that are hunted here. Those of the steps of sagas, dead letters, singletons, dependencies, keys and restores are left
-/// to the tests of `core`.
+/// The bugs that are hunted here. Those of the steps of sagas, dead letters, singletons, dependencies, keys, restores and migrations
+/// are left to the tests of `core`.
 fn bugs() -> Vec<Bug> {
-    let elsewhere =
-        [Bug::OF_SAGAS, Bug::OF_SCRIPTS, Bug::OF_DEPENDENCIES, Bug::OF_KEYS, Bug::OF_RESTORES, Bug::OF_LOST_TAILS]
-            .concat();
+    let elsewhere = [
+        Bug::OF_SAGAS,
+        Bug::OF_SCRIPTS,
+        Bug::OF_DEPENDENCIES,
+        Bug::OF_KEYS,
+        Bug::OF_RESTORES,
+        Bug::OF_LOST_TAILS,
+        Bug::OF_MIGRATIONS,
+    ]
+    .concat();
     Bug::ALL.iter().copied().filter(|bug| !elsewhere.contains(bug)).collect()
 }
 

@@ -3,6 +3,7 @@
 //! - [`definitions`]: their steps; `order`: the inputs of those that choose their steps;
 //! - `customer`: starts, cancels and looks after one saga;
 //! - `participant`: workers that carry out the steps, and undo them; [`ledger`]: what they remember;
+//! - `versions`: drafts of the definitions, and their mended versions; `mender`: moves sagas from one to the other;
 //! - `resend`: what happens to the orders in a cluster that has taken over;
 //! - `judge`: what must hold of each saga in the end; `steps`: of each step; `timeline`: of its events.
 
@@ -10,11 +11,13 @@ mod customer;
 pub mod definitions;
 mod judge;
 pub mod ledger;
+mod mender;
 mod order;
 mod participant;
 mod resend;
 mod steps;
 mod timeline;
+mod versions;
 
 use std::fmt;
 use std::sync::Arc;
@@ -34,6 +37,7 @@ use self::customer::Customer;
 use self::definitions::{QUEUES, REVIEW};
 pub use self::judge::phase;
 use self::ledger::{Ledger, Of};
+use self::mender::{Mender, Tally};
 use self::order::Order;
 use self::participant::Participant;
 use crate::nodes::Nodes;
@@ -77,6 +81,9 @@ struct Shared {
     calm: Arc<AtomicBool>,
     /// Whether the cluster continues a lost one. Its couriers refuse no order.
     has_taken_over: bool,
+    /// Whether the sagas start with drafts, and are moved.
+    has_drafts: bool,
+    migrations: Arc<Mutex<Tally>>,
     /// The sagas to start.
     orders: Arc<Orders>,
     /// The sagas that have ended, or that no operator can help.
@@ -140,6 +147,8 @@ impl Sagas {
         let shared = Shared {
             nodes: Nodes::of(world, HOST),
             has_taken_over: survived.is_some(),
+            has_drafts: world.options.migrations,
+            migrations: Arc::default(),
             ledger: survived.unwrap_or_default(),
             trace: world.trace.clone(),
             calm: Arc::default(),
@@ -150,7 +159,9 @@ impl Sagas {
             wrong: Arc::default(),
         };
         let rng = Rng::new(world.options.seed).fork(HOST);
-        let (latest_ms, lease) = (world.options.safety_ms, Duration::from_millis(world.options.lease_ms));
+        // Most sagas must start before their definition is mended, and that must happen during the faults.
+        let latest_ms = world.options.safety_ms / if shared.has_drafts { 3 } else { 1 };
+        let lease = Duration::from_millis(world.options.lease_ms);
         let (of_host, choices) = (shared.clone(), world.options.choices);
         world.add_client(HOST, move || {
             let (shared, rng) = (of_host.clone(), rng.clone());
@@ -163,6 +174,9 @@ impl Sagas {
                 tokio::spawn(purge(shared.clone(), rng.fork("purge")));
                 loop {
                     let keys = std::mem::take(&mut *shared.orders.keys.lock());
+                    if shared.has_drafts {
+                        mend(&shared, &keys, latest_ms * 2, &rng);
+                    }
                     for saga in keys {
                         let rng = rng.fork(&saga.id);
                         let customer = Customer { shared: shared.clone(), rng, saga, latest_ms };
@@ -220,13 +234,14 @@ impl Sagas {
         let mut counts = judge::check(view, &self.shared.ledger, &self.keys, &mut breaches)?;
         let (effects, undone) = self.shared.ledger.totals();
         counts.extend([("effects", effects), ("effects undone", undone)]);
+        counts.extend(self.shared.migrations.lock().clone());
         Ok((breaches, counts))
     }
 }
 
 /// Creates the queues, and stores the definitions.
 async fn define(shared: &Shared, choices: bool, rng: &mut Rng) {
-    for queue in QUEUES.iter().chain(&[REVIEW]) {
+    for queue in QUEUES.iter().chain(&[REVIEW]).chain(shared.has_drafts.then_some(&versions::TYPO)) {
         let request = v1::CreateQueueRequest { queue: (*queue).to_owned(), ..Default::default() };
         let create = |channel| {
             let request = request.clone();
@@ -239,16 +254,34 @@ async fn define(shared: &Shared, choices: bool, rng: &mut Rng) {
             shared.wrong(format!("expected a new queue {queue}, but got {status}"));
         }
     }
+    if shared.has_drafts {
+        put(shared, versions::with_all_queues(), rng).await;
+    }
     for definition in definitions::all().into_iter().chain(definitions::with_choices().into_iter().filter(|_| choices))
     {
-        let request = v1::PutSagaDefinitionRequest { definition: Some(definition), ..Default::default() };
-        let put = |channel| {
-            let request = request.clone();
-            async move { SagaServiceClient::new(channel).put_saga_definition(request).await }
-        };
-        if let Err(status) = shared.nodes.insist(rng, put).await.map(drop) {
+        put(shared, if shared.has_drafts { versions::draft(definition) } else { definition }, rng).await;
+    }
+}
+
+/// Stores a definition. Returns its version; 0: it was refused.
+async fn put(shared: &Shared, definition: v1::SagaDefinition, rng: &mut Rng) -> u32 {
+    let request = &v1::PutSagaDefinitionRequest { definition: Some(definition), ..Default::default() };
+    let call = |channel| async move { SagaServiceClient::new(channel).put_saga_definition(request.clone()).await };
+    match shared.nodes.insist(rng, call).await {
+        Ok(stored) => stored.version,
+        Err(status) => {
             shared.wrong(format!("expected a new definition, but got {status}"));
+            0
         }
+    }
+}
+
+/// Starts a mender for each definition that some of these sagas have.
+fn mend(shared: &Shared, keys: &[v1::SagaKey], latest_ms: u64, rng: &Rng) {
+    for definition in definitions::all().into_iter().chain(definitions::with_choices()) {
+        let pending = keys.iter().filter(|key| key.definition == definition.name).map(|key| key.id.clone()).collect();
+        let rng = rng.fork(&format!("mender of {}", definition.name));
+        tokio::spawn(Mender { shared: shared.clone(), rng, definition, pending }.run(latest_ms));
     }
 }
 

@@ -180,6 +180,7 @@ fn name_of(command: &Command) -> &'static str {
         Command::AdvanceTopics(_) => "advance topics",
         Command::PutSaga(_) => "put saga",
         Command::DeleteSaga(_) => "delete saga",
+        Command::MigrateSaga(_) => "migrate saga",
         Command::ReviewSagas(_) => "review sagas",
         Command::TakeEvents(_) => "take events",
         Command::PutSchedule(_) => "put schedule",

@@ -40,6 +40,15 @@ fn the_loss_of_a_region_breaks_nothing() {
     assert!(told.ends_with("3 passed, 0 failed"), "{told}");
 }
 
+/// Sagas get forgotten undos and corrected queues during faults, and their ledger holds by their last version.
+#[test]
+fn migrations_break_nothing() {
+    let told = sim(&["--migrations", "--seeds", "6", "--no-regressions"]);
+    for met in ["migrated during faults", "steps moved to another queue", "undos started by a migration"] {
+        assert!(told.contains(&format!("sagas: {met}: ")), "{told}");
+    }
+}
+
 /// The short form of the crash matrix: every node reaches its point, and every saga ends as it must.
 #[test]
 fn a_crash_at_any_point_harms_no_saga() {

@@ -79,7 +79,7 @@ pub fn with_choices() -> [v1::SagaDefinition; 2] {
     [saga("lines", 30, lines), saga("courier", 30, courier)]
 }
 
-fn saga(name: &str, deadline: i64, steps: Vec<v1::SagaStep>) -> v1::SagaDefinition {
+pub(super) fn saga(name: &str, deadline: i64, steps: Vec<v1::SagaStep>) -> v1::SagaDefinition {
     v1::SagaDefinition {
         name: name.to_owned(),
         steps,
@@ -93,11 +93,12 @@ fn saga(name: &str, deadline: i64, steps: Vec<v1::SagaStep>) -> v1::SagaDefiniti
         }),
         retention: None,
         events: None,
+        search: Vec::new(),
     }
 }
 
 /// A step that is tried three times, soon after each other.
-fn step(name: &str, queue: &str, undo: &str) -> v1::SagaStep {
+pub(super) fn step(name: &str, queue: &str, undo: &str) -> v1::SagaStep {
     let retry = v1::RetryPolicy {
         max_attempts: Some(3),
         backoff_base: Some(duration(Duration::from_millis(100))),
@@ -112,7 +113,7 @@ fn step(name: &str, queue: &str, undo: &str) -> v1::SagaStep {
     }
 }
 
-fn after(steps: &[&str]) -> Option<v1::SagaAfter> {
+pub(super) fn after(steps: &[&str]) -> Option<v1::SagaAfter> {
     Some(v1::SagaAfter { steps: steps.iter().map(|step| (*step).to_owned()).collect() })
 }
 

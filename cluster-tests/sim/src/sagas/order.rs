@@ -2,6 +2,7 @@
 //! failure all know it: `o-3.gpp.free.risky` has a gift and two plain lines, costs nothing, and needs approval.
 
 use super::ledger::{Ledger, Of};
+use super::versions::THANK;
 use crate::rng::Rng;
 
 /// The step whose output says whether the order is risky.
@@ -138,7 +139,7 @@ pub(super) fn is_declined((id, step): &Of) -> bool {
 
 /// Whether a step can be declined for good. One after the pivot must succeed in the end.
 pub(super) fn can_be_declined((id, step): &Of) -> bool {
-    Order::of(id).is_some() && split(step).0 != "tell"
+    Order::of(id).is_some() && !["tell", THANK].contains(&split(step).0)
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use ticketrail_proto::v1::settlement::Verdict;
 use super::definitions::{QUEUES, duration};
 use super::ledger::{Begun, Of, ToUndo};
 use super::order::{OWN, Order, PARTNER, SCORE, can_be_declined, is_declined, is_silent};
+use super::versions::changes_workers;
 use super::{Aim, HOST, Shared, is_hopeless, is_refused};
 use crate::nodes::{Nodes, request_id};
 use crate::rng::Rng;
@@ -109,6 +110,8 @@ impl Participant {
                 }
                 let ends_it = !matches!(verdict, Verdict::Retry(_));
                 let vouches = matches!(verdict, Verdict::Reject(v1::Reject { no_effect: true, .. }));
+                // A worker cannot vouch for the attempts in the queue from which its message has moved.
+                let vouches = vouches && !(self.shared.has_drafts && changes_workers(&of.1));
                 let aimed = self.shared.aim.lock().take_if(|aim| ends_it && aim.of == of && aim.undo == undo);
                 let node = aimed.map(|aim| self.arm(&aim));
                 match self.settle(node, delivery.lease_token, verdict).await {

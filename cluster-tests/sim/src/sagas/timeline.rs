@@ -3,6 +3,8 @@
 use ticketrail_core::command::{SagaDefinition, SagaStep};
 use ticketrail_core::query::{SagaEvent, SagaEventKind, SagaInfo, SagaPhase};
 
+use super::versions;
+
 /// The code of a step whose condition could not be decided.
 const CONDITION: &str = "CONDITION";
 
@@ -71,6 +73,8 @@ pub(super) struct Told {
     pub undoing: bool,
     /// Its undo is done.
     pub undone: bool,
+    /// A migration has given its items another undo, so its undo may start once more.
+    has_new_undo: bool,
     stuck: bool,
 }
 
@@ -85,10 +89,19 @@ impl Told {
 pub(super) fn follow(definition: &SagaDefinition, info: &SagaInfo) -> Result<Vec<Told>, String> {
     let outer = outer(definition);
     let steps = vec![Told::default(); outer.steps.len()];
-    let mut path = Path { definition, graph: Graph(&outer), steps, turned: false, end: None };
+    let draft = versions::forgetful(definition);
+    let outer_draft = self::outer(&draft);
+    let has_moved = info.events.iter().any(|event| event.kind == SagaEventKind::Migrated);
+    let (first, graph) = if has_moved { (&draft, Graph(&outer_draft)) } else { (definition, Graph(&outer)) };
+    let mut path = Path { definition: first, graph, steps, turned: false, end: None };
     // The ack of a step and the start of the next one are one entry of the log, and so of one time.
     for entry in info.events.chunk_by(|one, next| one.at == next.at) {
-        entry.iter().try_for_each(|event| path.step(event))?;
+        for event in entry {
+            path.step(event)?;
+            if event.kind == SagaEventKind::Migrated {
+                path.move_to(definition, Graph(&outer));
+            }
+        }
         if let Some(at) = path.steps.iter().position(|step| step.in_doubt && !step.undoing) {
             return Err(format!("{} is in doubt, but its undo does not start at once", outer.steps[at].name));
         }
@@ -119,7 +132,19 @@ struct Path<'a> {
     end: Option<SagaEventKind>,
 }
 
-impl Path<'_> {
+impl<'a> Path<'a> {
+    /// Goes on by the rules of a version that has the same steps, and more undos.
+    fn move_to(&mut self, definition: &'a SagaDefinition, graph: Graph<'a>) {
+        let gained = self.definition.steps.iter().zip(&definition.steps).filter(|(old, new)| old.undo != new.undo);
+        for (_, step) in gained {
+            for (outer, told) in graph.0.steps.iter().zip(&mut self.steps) {
+                told.in_doubt |= outer.name == step.name && told.unknown && step.optional && !self.turned;
+                told.has_new_undo |= outer.name == step.parent;
+            }
+        }
+        (self.definition, self.graph) = (definition, graph);
+    }
+
     fn step(&mut self, event: &SagaEvent) -> Result<(), String> {
         let wrong = |text: &str| Err(format!("{:?} {} {text}", event.kind, event.step));
         if self.end.is_some() {
@@ -176,11 +201,11 @@ impl Path<'_> {
             // A failure that comes early may fail the saga at once.
             SagaEventKind::StepEarly => self.turned |= !event.code.is_empty() && !definition.optional && !is_late,
             SagaEventKind::UndoStarted => {
-                (told.undoing, told.open) = (true, true);
+                (told.undoing, told.open, told.undone, told.has_new_undo) = (true, true, false, false);
                 if is_late || !(self.turned || before.in_doubt) || before.skipped || definition.undo.is_empty() {
                     return wrong("although nothing there is to undo");
                 }
-                if before.undoing {
+                if before.undoing && !before.has_new_undo {
                     return wrong("comes a second time");
                 }
                 let waits = |at: &usize| {
@@ -202,6 +227,7 @@ impl Path<'_> {
             | SagaEventKind::Deadline
             | SagaEventKind::Completed
             | SagaEventKind::Compensated
+            | SagaEventKind::Migrated
             | SagaEventKind::NotPublished => {}
         }
         Ok(())
@@ -257,6 +283,7 @@ impl Path<'_> {
             | SagaEventKind::Retried
             | SagaEventKind::GivenUp
             | SagaEventKind::Overdue
+            | SagaEventKind::Migrated
             | SagaEventKind::NotPublished => {}
         }
         Ok(())
@@ -314,6 +341,7 @@ mod tests {
                 }
                 ("completed", _) => (SagaEventKind::Completed, ""),
                 ("compensated", _) => (SagaEventKind::Compensated, ""),
+                ("migrated", _) => (SagaEventKind::Migrated, ""),
                 ("cancelled", _) => (SagaEventKind::Cancelled, ""),
                 (_, ("+", step)) => (SagaEventKind::StepStarted, step),
                 (_, ("-", step)) => (SagaEventKind::UndoStarted, step),
@@ -350,6 +378,8 @@ mod tests {
             failure: None,
             marked: false,
             halted_by: None,
+            payload_search_keys: Vec::new(),
+            search_gaps: Vec::new(),
         };
         follow(&if text.contains("lines") { with_choices() } else { order() }, &info).map(drop)
     }
@@ -363,6 +393,8 @@ mod tests {
         let in_doubt = "/lines +pay | ?pay -pay /ship +tell | tell | ~pay completed";
         assert_eq!(told(SagaPhase::Completed, in_doubt), Ok(()));
         assert_eq!(told(SagaPhase::Compensated, "+lines | ?reserve[1] -lines | ~lines compensated"), Ok(()));
+        let mended_late = "/lines +pay | ?pay +ship | migrated -pay | ~pay | ship +tell | tell completed";
+        assert_eq!(told(SagaPhase::Completed, mended_late), Ok(()));
     }
 
     #[test]
@@ -382,6 +414,9 @@ mod tests {
             ("+lines | lines +pay | ?pay -pay +ship | cancelled -lines", "before pay is undone"),
             ("/lines +pay | pay /ship +tell | cancelled", "comes after the pivot"),
             ("/lines +pay | cancelled -lines", "nothing there is to undo"),
+            ("/lines +pay | ?pay +ship | migrated", "its undo does not start at once"),
+            ("+reserve | reserve +pay | migrated | cancelled compensated", "reserve is not undone"),
+            ("+reserve | reserve +pay | cancelled -reserve | migrated", "nothing there is to undo"),
             ("/lines /pay", "must be carried out"),
             ("+lines | ?reserve[1] compensated", "lines is not undone"),
         ];
