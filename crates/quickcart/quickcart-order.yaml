@@ -5,6 +5,7 @@
 saga: quickcart-order
 deadline: 15m
 events: { queue: orders.events, start: OrderPlaced }     # the cluster itself starts a saga for each such event
+search: [input.customer, steps.authorise-payment.output.payment_id]     # `rail find` finds an order by either
 steps:                                   # each step comes after the one above it, unless `after` says otherwise
   - name: reserve-stock
     each: input.lines                    # once for each line of the order, and undone line by line

@@ -162,10 +162,7 @@ impl Checkout {
             Way::Cluster(client) => client.commit(),
         };
         if let Some(basket) = basket {
-            // The aggregate becomes the id of the saga.
-            let event = NewEvent::new(basket.to_owned()).event_type(PLACED).aggregate(order, 1);
-            let event = event.header(stores::HEADER, stores::of(order));
-            commit = commit.publish(TOPIC, event.content_type("application/json"));
+            commit = commit.publish(TOPIC, placed(order, basket));
         }
         if let Some(after) = expire_after {
             let job = NewMessage::json(&order)?.dedup(format!("expire-order:{order}"));
@@ -178,6 +175,12 @@ impl Checkout {
         let accepted = Accepted { order: order.order, at_ns: monotonic_ns(), late };
         self.ledger.lock().await.append(&accepted)
     }
+}
+
+/// The event `OrderPlaced`. Its aggregate becomes the id of the saga.
+pub(crate) fn placed(order: &str, basket: &str) -> NewEvent {
+    let event = NewEvent::new(basket.to_owned()).event_type(PLACED).aggregate(order, 1);
+    event.header(stores::HEADER, stores::of(order)).content_type("application/json")
 }
 
 /// The body of the event: JSON, or only half of it if the order is malformed.

@@ -2,33 +2,42 @@
 //! order.
 //!
 //! - [`mod@run`]: the course of the run; [`faults`]: what is broken, and when; [`programs`]: the processes of QuickCart;
-//! - [`polyglot`]: workers in other languages;
+//! - [`setup`]: the queues and the definition; [`polyglot`]: workers in other languages;
 //! - [`database`]: PostgreSQL with the outbox and their inbox; [`events`]: the queue that feeds the saga;
 //! - [`watch`]: how many orders are in which state;
-//! - [`audit`], [`fairness`], [`report`] and [`timeline`]: the result.
+//! - [`evidence`], [`audit`], [`fairness`], [`search`], [`report`] and [`timeline`]: the result;
+//! - [`mend`]: another run with the same audit, whose orders start with a wrong saga.
 
 mod audit;
 mod database;
 mod events;
+mod evidence;
 mod fairness;
 mod faults;
+pub(crate) mod mend;
 mod polyglot;
 mod programs;
 mod report;
 mod run;
+mod search;
+mod setup;
 mod timeline;
 mod watch;
 
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::Args;
+use serde::Serialize;
+use tempfile::TempDir;
 use ticketrail_client::stop_signal;
 use ticketrail_demo::orders::ORDERS;
 
 use self::polyglot::Twins;
+use self::report::Report;
 use self::run::Run;
 use crate::Worker;
 use crate::outside::{LATEST, LONGEST_PAUSE};
@@ -67,6 +76,13 @@ pub(crate) struct DemoArgs {
     /// With --polyglot: run only these workers in another language, and the rest in Rust
     #[arg(long, value_enum, value_delimiter = ',', requires = "polyglot", value_name = "WORKERS")]
     only: Vec<Worker>,
+    #[command(flatten)]
+    staging: Staging,
+}
+
+/// The flags of each run that ends with an audit.
+#[derive(Debug, Clone, Args)]
+struct Staging {
     /// The program `rail` [default: beside this program]
     #[arg(long, value_name = "PATH")]
     rail: Option<PathBuf>,
@@ -78,16 +94,7 @@ pub(crate) struct DemoArgs {
     keep: bool,
 }
 
-impl DemoArgs {
-    pub(crate) fn orders(&self) -> usize {
-        usize::try_from(self.orders).unwrap_or(ORDERS)
-    }
-
-    pub(crate) fn rate(&self) -> u32 {
-        let steady = u32::try_from(self.orders().div_ceil(FEED_SECONDS)).unwrap_or(u32::MAX);
-        self.rate.unwrap_or(steady)
-    }
-
+impl Staging {
     /// The path of `rail`.
     fn rail(&self) -> anyhow::Result<PathBuf> {
         let beside = || anyhow::Ok(std::env::current_exe()?.with_file_name("rail"));
@@ -98,6 +105,41 @@ impl DemoArgs {
             rail.display()
         );
         Ok(rail)
+    }
+
+    /// Prints the report of a run that has ended, and keeps its directory if that is needed. `None`: it was interrupted.
+    fn conclude<R: Serialize + Display>(
+        &self,
+        dir: TempDir,
+        result: Option<anyhow::Result<R>>,
+        exit: fn(&R) -> u8,
+    ) -> anyhow::Result<ExitCode> {
+        let Some(result) = result else {
+            eprintln!("interrupted: all processes are killed and the directory is removed");
+            return Ok(ExitCode::from(INTERRUPTED));
+        };
+        let code = result.as_ref().map_or(1, exit);
+        if self.keep || code != 0 {
+            eprintln!("data, ledgers and logs are in {}", dir.keep().display());
+        }
+        let report = result.context("the demo did not come to its end")?;
+        if self.json {
+            println!("{}", serde_json::to_string_pretty(&report)?);
+        } else {
+            println!("{report}");
+        }
+        Ok(ExitCode::from(code))
+    }
+}
+
+impl DemoArgs {
+    pub(crate) fn orders(&self) -> usize {
+        usize::try_from(self.orders).unwrap_or(ORDERS)
+    }
+
+    pub(crate) fn rate(&self) -> u32 {
+        let steady = u32::try_from(self.orders().div_ceil(FEED_SECONDS)).unwrap_or(u32::MAX);
+        self.rate.unwrap_or(steady)
     }
 
     /// The workers in other languages. It fails before anything is started if they lack a program or PostgreSQL.
@@ -123,25 +165,11 @@ fn pause(text: &str) -> Result<Duration, String> {
 /// Runs the demo. Exit code 1 if a rule is broken, 2 if a fault had no effect.
 pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<ExitCode> {
     let dir = tempfile::Builder::new().prefix("quickcart-").tempdir()?;
-    let mut run = Run::new(dir.path(), &args.rail()?, args.twins()?, &args)?;
+    let mut run = Run::new(dir.path(), &args.staging.rail()?, args.twins()?, &args)?;
     let result = tokio::select! {
         result = run.play() => Some(result),
         () = stop_signal() => None,
     };
     run.end().await;
-    let Some(result) = result else {
-        eprintln!("interrupted: all processes are killed and the directory is removed");
-        return Ok(ExitCode::from(INTERRUPTED));
-    };
-    let code = result.as_ref().map_or(1, |report| report.exit());
-    if args.keep || code != 0 {
-        eprintln!("data, ledgers and logs are in {}", dir.keep().display());
-    }
-    let report = result.context("the demo did not come to its end")?;
-    if args.json {
-        println!("{}", serde_json::to_string_pretty(&report)?);
-    } else {
-        println!("{report}");
-    }
-    Ok(ExitCode::from(code))
+    args.staging.conclude(dir, result, Report::exit)
 }

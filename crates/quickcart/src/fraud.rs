@@ -9,7 +9,7 @@ use ticketrail_demo::orders::Order;
 use crate::shop::Shop;
 
 /// An order above this total is not accepted, in cents.
-const MOST: u64 = 20_000;
+pub(crate) const MOST: u64 = 20_000;
 
 /// Works until the process is asked to stop.
 pub(crate) async fn run(shop: &Shop) -> anyhow::Result<()> {

@@ -36,6 +36,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 
 use self::checkout::CheckoutArgs;
 use self::demo::DemoArgs;
+use self::demo::mend::{self, MendArgs};
 use self::outside::company::{self, Flaws};
 use self::shop::Shop;
 
@@ -53,6 +54,8 @@ struct Cli {
 enum Program {
     /// Runs everything on three nodes, kills processes meanwhile, and audits what became of each order
     Demo(DemoArgs),
+    /// Starts orders with a wrong saga, mends them while leaders are killed, and audits them
+    Mend(MendArgs),
     /// Accepts orders
     Checkout(CheckoutArgs),
     /// Runs a worker
@@ -116,11 +119,12 @@ impl fmt::Display for Worker {
 async fn main() -> anyhow::Result<ExitCode> {
     let Cli { shop, program } = Cli::parse();
     shop.follow_stdin();
-    if !matches!(program, Program::Demo(_)) {
+    if !matches!(program, Program::Demo(_) | Program::Mend(_)) {
         std::fs::create_dir_all(&shop.dir)?;
     }
     match program {
         Program::Demo(args) => return demo::run(args).await,
+        Program::Mend(args) => return mend::run(args).await,
         Program::Checkout(args) => checkout::run(&shop, &args).await?,
         Program::Worker { name } => name.run(&shop).await?,
         // It blocks, because it answers one request after the other.

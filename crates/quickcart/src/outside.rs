@@ -17,7 +17,7 @@ use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use ticketrail_client::TaskError;
 use ticketrail_client::saga::Call;
-use ticketrail_demo::orders::Order;
+use ticketrail_demo::orders::{Order, fnv1a};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 
@@ -71,6 +71,11 @@ impl fmt::Display for Name {
             Name::Mail => "mail",
         })
     }
+}
+
+/// The gateway's id for the payment that was made with this key.
+pub(crate) fn payment_id(key: &str) -> String {
+    format!("pay_{:016x}", fnv1a(key.bytes()))
 }
 
 /// A request to a company. A repeat with the same key has no second effect.

@@ -13,12 +13,13 @@
 //! The SDK takes care of the rest: it remembers in its inbox which calls have begun and ended. A `void` without an
 //! `authorise` does nothing, and an `authorise` that comes after its `void` is refused.
 
+use serde_json::json;
 use ticketrail_client::saga::{Call, Participant};
-use ticketrail_client::{TaskError, stop_signal};
+use ticketrail_client::{Output, TaskError, stop_signal};
 use ticketrail_demo::orders::Order;
 
 use crate::desk::Desk;
-use crate::outside::{Company, LATEST, Name};
+use crate::outside::{Company, LATEST, Name, payment_id};
 use crate::shop::Shop;
 
 /// Works until the process is asked to stop.
@@ -34,10 +35,10 @@ pub(crate) async fn run(shop: &Shop) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Holds the money for an order.
-async fn authorise(gateway: Company, order: Order, call: Call) -> Result<(), TaskError> {
+/// Holds the money for an order. The saga's `search` reads the output, so the order can be found by its payment.
+async fn authorise(gateway: Company, order: Order, call: Call) -> Result<Output, TaskError> {
     gateway.hold(&call.idempotency_key, &order).await?;
-    Ok(())
+    Output::json(&json!({ "payment_id": payment_id(&call.idempotency_key) }))
 }
 
 /// Gives the money back. `call.forward_key` is the key that `authorise` had.

@@ -7,6 +7,8 @@ use crate::workspace::{Profile, Workspace, become_program};
 
 /// The first argument that selects the pipeline of queues, `rail demo`.
 const QUEUES: &str = "queues";
+/// The first argument that selects `quickcart mend`.
+const MEND: &str = "mend";
 
 /// Builds the programs, then replaces this process with the demo. Returns only if that fails.
 pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
@@ -20,7 +22,11 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         return sdks::demo(workspace, &rail, &args);
     }
     let quickcart = workspace.build_as_for_tests("quickcart", &[])?;
-    become_program(Command::new(quickcart).arg("demo").arg("--rail").arg(rail).args(args))
+    let (program, args) = match args.split_first() {
+        Some((first, args)) if first == MEND => (MEND, args),
+        Some(_) | None => ("demo", args),
+    };
+    become_program(Command::new(quickcart).arg(program).arg("--rail").arg(rail).args(args))
 }
 
 /// The other arguments, if `args` ask for workers in other languages and name no folder with them.

@@ -208,6 +208,7 @@ impl Command {
                 "Sets the machine up, builds `rail` and the order system QuickCart, and becomes `quickcart demo` with the\n\
                  arguments given, for example `cargo xtask demo --orders 20000`. `cargo xtask demo --help` shows them all.\n\
                  `cargo xtask demo queues` becomes `rail demo`: a pipeline of queues without sagas.\n\
+                 `cargo xtask demo mend` becomes `quickcart mend`: running orders move to a mended saga while leaders die.\n\
                  `cargo xtask demo --polyglot` also builds the SDKs, and runs workers in Go, Java, Python and TypeScript.\n\
                  Only that needs their toolchains; see `cargo xtask help sdks`.\n"
             }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
+use clap::ValueEnum as _;
 use ticketrail_demo::child::{self, Process};
 
 use super::polyglot::{self, Twins};
@@ -93,6 +94,14 @@ impl Programs {
         let flags: Vec<String> =
             flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value.to_string()]).collect();
         self.start(program, &flags)
+    }
+
+    /// Starts all companies and workers. Of a thousand requests, the gateway never answers `gateway_mute`.
+    pub(super) async fn open_shop(&mut self, gateway_mute: u64) -> anyhow::Result<()> {
+        for name in Name::ALL {
+            self.open(name, Flaws { busy: 0, mute: if name == Name::Gateway { gateway_mute } else { 0 } }).await?;
+        }
+        Worker::value_variants().iter().try_for_each(|worker| self.start(Program::Worker(*worker), &[]))
     }
 
     /// The process of a program.

@@ -14,6 +14,7 @@ use super::audit::{Breaches, End, Evidence, Rule, audit};
 use super::fairness::Fairness;
 use super::faults::{Fault, Faults, script};
 use super::polyglot::{Languages, Twins};
+use super::search::Found;
 use super::timeline::{Event, Story, picture, seconds};
 use crate::Worker;
 use crate::basket::Basket;
@@ -48,6 +49,7 @@ pub(super) struct Material {
     pub(super) invalid: Vec<String>,
     /// What went wrong, apart from the orders.
     pub(super) findings: Vec<String>,
+    pub(super) found: Found,
     /// The order whose timeline is drawn.
     pub(super) shown: Option<SagaInfo>,
 }
@@ -134,6 +136,8 @@ pub(crate) struct Report {
     seconds: u64,
     /// How the stores shared their worker.
     stores: Fairness,
+    /// The confirmed orders that a search has found.
+    found: Found,
     #[serde(skip)]
     picture: String,
 }
@@ -179,6 +183,7 @@ impl Report {
             invalid: material.invalid,
             seconds: took.as_secs(),
             stores,
+            found: material.found,
             picture: shown.unwrap_or_default(),
         };
         for kill in &mut report.leader_kills {
@@ -270,7 +275,7 @@ fn why(event: &SagaEvent) -> String {
 }
 
 /// A count, followed by the first few names.
-fn named(names: Option<&BTreeSet<String>>) -> String {
+pub(super) fn named(names: Option<&BTreeSet<String>>) -> String {
     let Some(names) = names else { return "0".to_owned() };
     let some: Vec<&str> = names.iter().take(NAMED).map(String::as_str).collect();
     let more = if names.len() > some.len() { " …" } else { "" };
@@ -305,6 +310,7 @@ impl fmt::Display for Report {
             format!("{confirmed_meanwhile} of those CONFIRMED before its backlog of {flood} was gone"),
         )?;
         line("one store at a time", format!("at most {most_at_once} orders, with a limit of {limit}"))?;
+        line("orders found", self.found.to_string())?;
         line("took", format!("{} s", self.seconds))?;
         for finding in &self.findings {
             line("WRONG", finding.clone())?;
@@ -340,6 +346,7 @@ mod tests {
             invalid: invalid.iter().map(|text| (*text).to_owned()).collect(),
             seconds: 9,
             stores: Fairness::default(),
+            found: Found::default(),
             picture: String::new(),
         }
     }

@@ -1,13 +1,11 @@
 //! The course of the demo: starts all processes, causes the faults, waits until each order has ended, and audits the
 //! ledgers.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use clap::ValueEnum as _;
-use ticketrail_client::saga::{Phase, Saga, SagaInfo};
+use ticketrail_client::saga::{Saga, SagaInfo};
 use ticketrail_client::{Client, Error, QueueConfig, Reason};
 use ticketrail_demo::board::Board;
 use ticketrail_demo::course::{Course, Stuck};
@@ -16,29 +14,19 @@ use ticketrail_demo::nodes::Nodes;
 use ticketrail_demo::orders::{Order, orders};
 use tokio::sync::watch;
 
-use super::audit::{self, End, Evidence};
 use super::database::{Database, Uses};
-use super::events;
 use super::faults::{Faults, script};
 use super::polyglot::Twins;
 use super::programs::{Program, Programs};
 use super::report::{Material, Report};
-use super::watch::{self as sagas, STATES, Seen, State};
-use super::{DemoArgs, NO_INBOX};
-use crate::basket::Basket;
+use super::setup::{self, DEFINITION};
+use super::watch::{self as sagas, STATES, Seen};
+use super::{DemoArgs, NO_INBOX, events, evidence, search};
+use crate::Worker;
 use crate::checkout::{self, Accepted};
 use crate::desk::{Attempt, ledger_of};
-use crate::outside::Name;
-use crate::outside::company::Flaws;
 use crate::shop::SAGA;
-use crate::{Worker, stores};
 
-/// How long a worker has an order until another one may get it.
-const LEASE: Duration = Duration::from_secs(5);
-/// The longest time between two attempts. The default of ten minutes would take longer than the demo.
-const BACKOFF_CAP: Duration = Duration::from_secs(3);
-/// The definition of the saga.
-const DEFINITION: &str = include_str!("../../quickcart-order.yaml");
 /// How long the store and the couriers may take, and how long in the demo, where nobody wants to wait for two minutes.
 const WINDOW: (&str, &str) = ("window: 2m", "window: 8s");
 /// When an order that is not confirmed is cancelled, instead of ten minutes.
@@ -49,8 +37,6 @@ const READ_EVERY: Duration = Duration::from_millis(20);
 const STUCK_AFTER: Duration = Duration::from_secs(60);
 /// How long a worker in another language may take to start.
 const TWIN_WITHIN: Duration = Duration::from_secs(120);
-/// The queue with a message for each step that needs a person.
-const REVIEW: &str = "orders.review";
 
 /// A run of the demo.
 #[derive(Debug)]
@@ -154,21 +140,12 @@ impl Run {
         self.nodes.serve(&self.board).await?;
         let addresses = self.nodes.addresses();
         let client = self.client()?;
-        let settings = QueueConfig::default().lease(LEASE).backoff_cap(BACKOFF_CAP);
-        client.admin().set_namespace_with("default", settings, true).await.context("setting the defaults of queues")?;
-        stores::limit(&client).await.context("limiting each store")?;
-        self.define(&addresses).await?;
+        setup::queues(&client).await?;
+        setup::define(&self.rail, &self.dir, &addresses, &impatient()).await?;
         events::subscribe(&client).await?;
         self.start_database(&addresses).await?;
 
-        let mute = self.args.gateway_mute;
-        for name in Name::ALL {
-            let flaws = Flaws { busy: 0, mute: if name == Name::Gateway { mute } else { 0 } };
-            self.programs.open(name, flaws).await?;
-        }
-        for worker in Worker::value_variants() {
-            self.programs.start(Program::Worker(*worker), &[])?;
-        }
+        self.programs.open_shop(self.args.gateway_mute).await?;
         self.wait_for_twins(&client).await?;
         let told = [
             ("--orders", self.orders.len().to_string()),
@@ -221,18 +198,6 @@ impl Run {
                 self.tick().await?;
             }
         }
-        Ok(())
-    }
-
-    /// Stores the definition of the saga, as an operator would.
-    async fn define(&self, addresses: &[String]) -> anyhow::Result<()> {
-        let file = self.dir.join("quickcart-order.yaml");
-        std::fs::write(&file, impatient())?;
-        let mut apply = tokio::process::Command::new(&self.rail);
-        apply.args(["saga", "apply"]).arg(&file).arg("--address").arg(addresses.join(","));
-        let applied = apply.kill_on_drop(true).output().await.context("starting `rail saga apply`")?;
-        let said = String::from_utf8_lossy(&applied.stderr);
-        ensure!(applied.status.success(), "expected to store the definition of the saga, but {}", said.trim_end());
         Ok(())
     }
 
@@ -300,32 +265,11 @@ impl Run {
     async fn collect(&mut self, mut findings: Vec<String>) -> anyhow::Result<Material> {
         let client = self.client()?;
         let orders = client.saga(SAGA);
-        let sagas = sagas::all(orders.list()).await.context("listing the sagas")?;
-        let owned = in_review(&client).await?;
-        let (refused, unexpected) = events::dead_letters(&client, &self.orders).await?;
-        findings.extend(unexpected);
-        // The expiry job of a refused order may not have run yet. Then it has no saga at all.
-        let promised = |order: &String| if refused.contains(order) { End::NeverStarted } else { End::None };
-        let mut ends: BTreeMap<String, End> =
-            self.accepted.iter().map(|accepted| (accepted.order.clone(), promised(&accepted.order))).collect();
-        let late: BTreeSet<&String> =
-            self.accepted.iter().filter(|order| order.late).map(|order| &order.order).collect();
-        let end = |saga: &SagaInfo| match (sagas::state(saga), saga.phase) {
-            (State::Confirmed, Phase::Completed) => End::Confirmed,
-            // It has no input, so the cancel came first. For an order that was in time, that means that its event was lost.
-            (State::Cancelled, _) if saga.input_bytes == 0 && late.contains(&saga.key.id) => End::NeverStarted,
-            (State::Cancelled, _) if saga.input_bytes == 0 => promised(&saga.key.id),
-            (State::Cancelled, _) => End::Cancelled,
-            (State::NeedsReview, _) => End::NeedsReview { owned: owned.contains(&saga.key.id) },
-            (State::Confirmed | State::Placed | State::Reserved | State::Paid | State::Cancelling, _) => End::None,
-        };
-        let ended: Vec<(String, End)> = sagas.iter().map(|saga| (saga.key.id.clone(), end(saga))).collect();
-        ends.extend(ended);
-        let needs = self.orders.iter().map(|order| (order.order.clone(), audit::needs(&Basket::of(order)))).collect();
-        let mut evidence = Evidence { ends, needs, ..Evidence::default() };
-        for name in Name::ALL {
-            evidence.ledgers.insert(name, ledger::read_all(&name.ledger(&self.dir))?);
-        }
+        let (evidence, refused) =
+            evidence::gather(&client, &self.dir, &self.orders, &self.accepted, &mut findings).await?;
+        // The payment's twin returns no id.
+        let by_payment = self.programs.twins.program(Worker::Payment).is_none();
+        let found = search::look_for(&orders, &self.orders, &evidence, by_payment, &mut findings).await?;
         let attempts = |worker: &str| ledger::read_all::<Attempt>(&ledger_of(&self.dir, worker));
         let (payments, expiries) = (attempts("payment")?, attempts("expiry")?);
         let relayed_ns = match self.outbox() {
@@ -345,6 +289,7 @@ impl Run {
             faults: std::mem::take(&mut self.faults),
             invalid: std::mem::take(&mut self.invalid),
             findings,
+            found,
             shown: None,
         };
         material.shown = self.show_one(&orders, &material).await?;
@@ -363,12 +308,6 @@ impl Run {
 /// The definition, with the shorter windows of the demo.
 fn impatient() -> String {
     DEFINITION.replace(WINDOW.0, WINDOW.1)
-}
-
-/// The orders with a message in the review queue.
-async fn in_review(client: &Client) -> anyhow::Result<BTreeSet<String>> {
-    let asked = events::peek_all(client, REVIEW).await?;
-    Ok(asked.iter().filter_map(|message| message.tags.get("id").cloned()).collect())
 }
 
 #[cfg(test)]

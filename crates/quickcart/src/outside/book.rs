@@ -8,7 +8,7 @@ use ticketrail_demo::orders::Order;
 use super::{Answer, Name};
 
 /// CDs of one title on the shelf. The warehouse refuses a line with more.
-const SHELF: u32 = 14;
+pub(crate) const SHELF: u32 = 14;
 
 /// Of a thousand shoppers, how many close their card before the gateway can give the money back. Then a person has to help.
 pub(crate) const CARDS_CLOSED: u64 = 20;
