@@ -22,6 +22,7 @@ mod python_participant;
 mod raft_groups;
 mod recovery;
 mod redrives;
+mod released_sagas;
 mod releases;
 mod replays;
 mod rolling;

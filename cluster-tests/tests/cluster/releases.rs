@@ -27,7 +27,7 @@ fn each_release(check: fn(Fixture) -> anyhow::Result<()>) -> anyhow::Result<()> 
 }
 
 /// Starts a server on what the release has left after kill -9. Returns it with its HTTP address.
-fn start(fixture: &Fixture, extra: &[&str]) -> anyhow::Result<(Server, SocketAddr)> {
+pub(crate) fn start(fixture: &Fixture, extra: &[&str]) -> anyhow::Result<(Server, SocketAddr)> {
     let http = SocketAddr::from((Ipv4Addr::LOCALHOST, ports::free()?));
     let address = http.to_string();
     let args = [&["--name", NODE_NAME, "--ballast-bytes", "0B", "--http-listen", &address], extra].concat();
@@ -40,7 +40,7 @@ fn until_format(http: SocketAddr, group: u32, format: u32) -> anyhow::Result<()>
     until_metric(http, &format!("ticketrail_entry_format{{group=\"{group}\"}} {format}"))
 }
 
-fn until_metric(http: SocketAddr, sample: &str) -> anyhow::Result<()> {
+pub(crate) fn until_metric(http: SocketAddr, sample: &str) -> anyhow::Result<()> {
     poll(DEADLINE, || Ok(cluster::get(http, "/metrics")?.lines().any(|line| line == sample).then_some(())))
         .with_context(|| format!("wait for {sample}"))
 }
