@@ -51,7 +51,7 @@ pub(crate) fn of_group(look: &Look, definition: &str, cause: &Cause) -> Markup {
 
 /// The button for all unfinished sagas of a definition.
 pub(crate) fn of_definition(look: &Look, definition: &str) -> Markup {
-    button(look, definition, &look.url(PATH, [("definition", definition)]), "Migrate older sagas")
+    button(look, definition, &look.url(PATH, [("definition", definition)]), "Migrate all older sagas")
 }
 
 fn button(look: &Look, definition: &str, url: &str, text: &str) -> Markup {
@@ -171,10 +171,10 @@ impl Migrating {
     async fn question(&self, problem: Option<&Problem>) -> Result<Page, Problem> {
         let (look, Carried { to, walk, .. }) = (&self.look, &self.carried);
         let (differences, versions) = difference::read(look, &walk.seen.versions, &self.target).await?;
+        let may_move = problem.is_none() && !versions.is_empty() && (walk.tally.moved > 0 || !walk.is_finished);
         // Sagas beyond a partial dry run may have got stuck later than all that it has seen.
         let seen = Seen { versions, stuck_until: walk.seen.stuck_until.filter(|_| walk.is_finished) };
         let confirmed = Carried { confirmed: Some(seen), walk: Walk::default(), ..self.carried.clone() };
-        let may_move = problem.is_none() && (walk.tally.moved > 0 || !walk.is_finished);
         let head = html! {
             @if let Some(problem) = problem { (problem.shown(look)) }
             @if let Scope::Stuck(cause) = &self.scope { p { "The sagas of " (cause.shown()) } }

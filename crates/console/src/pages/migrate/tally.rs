@@ -172,8 +172,11 @@ impl Group {
                 }
                 p.said { (advice) }
                 p.text.said {
-                    @for (id, is_shadow) in &self.examples { a href=(url(id, *is_shadow)) { (clip(id, 40)) } " " }
-                    @if self.sagas > self.examples.len() as u64 { "…" }
+                    @for (place, (id, is_shadow)) in self.examples.iter().enumerate() {
+                        @if place > 0 { ", " }
+                        a href=(url(id, *is_shadow)) { (clip(id, 40)) }
+                    }
+                    @if self.sagas > self.examples.len() as u64 { ", …" }
                 }
             }
         }
