@@ -181,6 +181,12 @@ impl Access {
             && jwt.lifetime().is_some()
     }
 
+    /// Whether the caller with this token may operate the things of this name.
+    pub fn may_operate(&self, token: &str, namespace: &str, name: &str) -> bool {
+        let caller = Authenticated::new(self.clone(), self.proof(token.as_bytes()));
+        caller.identity().is_some_and(|identity| identity.may(Verb::Operate, Some(namespace), Some(name)))
+    }
+
     /// Refuses a caller that may not read the metrics.
     ///
     /// # Errors

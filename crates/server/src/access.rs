@@ -77,6 +77,10 @@ impl Accounts for AccessFile {
     fn sampler_token(&self) -> &str {
         &self.sampler_token
     }
+
+    fn may_operate(&self, token: &str, namespace: &str, name: &str) -> bool {
+        self.access.may_operate(token, namespace, name)
+    }
 }
 
 /// Reads the rules in an access file. No error quotes a text in the place of a hash or a list: it may be a token.

@@ -566,8 +566,9 @@ fn deliver(txn: &mut Txn<'_>, Received { handles, records, .. }: &Received) -> R
             continue;
         };
         let limited = is_keyed || config.settings.is_limited();
-        // The record at a place never changes.
-        let message: MessageRecord = match records.get(number) {
+        // Only a migration changes the record of a leased message.
+        let is_current = handle.granted_index > txn.header.last_migration;
+        let message: MessageRecord = match records.get(number).filter(|_| is_current) {
             Some(record) => decode("a leased message", &keys::message(place), record.clone())?,
             None => txn.existing("a leased message", &keys::message(place))?,
         };

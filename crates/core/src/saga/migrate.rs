@@ -91,7 +91,9 @@ fn batch(txn: &mut Txn<'_>, command: &MigrateSaga, mode: Mode) -> Result<SagasMi
             break;
         }
         let Some(mut saga) = show::find(txn, key)? else {
-            migrated.results.push(SagaMigration::default().with(MigrationOutcome::NotFound));
+            migrated
+                .results
+                .push(SagaMigration { phase: 0, ..SagaMigration::default() }.with(MigrationOutcome::NotFound));
             continue;
         };
         let (from_version, phase) = (saga.record.version, saga.record.phase);
@@ -115,7 +117,7 @@ fn batch(txn: &mut Txn<'_>, command: &MigrateSaga, mode: Mode) -> Result<SagasMi
                 Err(Stop::Fault(fault)) => return Err(fault.into()),
             },
         };
-        let phase = if result.phase == 0 { phase } else { result.phase };
+        let phase = if result.outcome() == MigrationOutcome::Migrated { result.phase } else { phase };
         bytes = bytes.saturating_add(result.encoded_len());
         migrated.results.push(SagaMigration { from_version, phase, ..result });
     }
@@ -204,6 +206,7 @@ impl Move {
         let proves_again = saga.can_still_prove()
             && (!saga.record.checks().is_empty() || undos::has_changed_checks(&saga, &versions, &progress));
         let text = timeline_text(saga.record.version, command);
+        txn.header.last_migration = txn.at.index;
         saga.withdraw_checks(txn)?;
         follow::close_halted(txn, &mut saga, &progress)?;
         record::update(&mut saga, &versions, &progress, &branches);

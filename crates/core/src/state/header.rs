@@ -167,6 +167,9 @@ pub(crate) struct Header {
     /// Lockers now, with the expired ones that are not deleted yet.
     #[prost(uint64, tag = "95")]
     pub lockers: u64,
+    /// The index of the last entry that has migrated a saga; 0: none has.
+    #[prost(uint64, tag = "96")]
+    pub last_migration: u64,
 }
 
 /// The format of a state that has seen entries of this format.

@@ -205,6 +205,35 @@ async fn the_console_asks_for_a_token_and_allows_what_it_allows() {
 }
 
 #[tokio::test]
+async fn the_console_shows_a_viewer_neither_payload_keys_nor_a_way_to_migrate() {
+    use ticketrail_client::saga::{Definition, Step};
+
+    let viewer =
+        "[identities.viewer]\ntokens = [\"sha256:d35ca5051b82ffc326a3b0b6574a9a3161dee16b9478a199ee39cd803ce5b799\"]\n";
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("access.toml");
+    std::fs::write(&path, format!("{}{viewer}allow = [{{ verbs = [\"view\"] }}]", file())).expect("a file");
+    let config = ticketrail_server::Config { access_file: path, console: true, ..config(dir.path()) };
+    let server = Server::start_in(dir, config).await;
+    let chief = client(&server, "chief");
+    until_async("format 12", async || chief.admin().has_format(12).await.expect("an answer")).await;
+    let order = Definition::new("order").deadline(Duration::from_secs(900)).step(Step::signal("accept"));
+    let order = order.search("input.customer");
+    chief.admin().put_saga_definition(order.clone()).await.expect("stored");
+    chief.saga("order").start("o-1", &serde_json::json!({ "customer": "ann-4711" })).await.expect("started");
+    chief.admin().put_saga_definition(order.step(Step::instant("confirm"))).await.expect("stored");
+    for (token, may) in [("chief", true), ("viewer", false)] {
+        let head = format!("authorization: Bearer {token}\r\n");
+        let page = async |path: &str| http::ask_with(&server.http(), "GET", path, &head, "").await;
+        let saga = page("/saga?definition=order&id=o-1").await;
+        assert_eq!(saga.status, 200, "{saga:?}");
+        assert_eq!([saga.body.contains("ann-4711"), saga.body.contains("/sagas/migrate")], [may; 2], "{saga:?}");
+        assert_eq!(page("/search?q=ann-4711").await.status, 303, "{token} finds the saga");
+    }
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn a_receive_that_waits_ends_when_its_token_is_taken_back() {
     let server = start().await;
     let mut queues = server.queues().await;
