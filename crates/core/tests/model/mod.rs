@@ -239,7 +239,11 @@ impl Model {
             Command::StartReplay(_) | Command::CancelReplay(_) | Command::AdvanceTopics(_) => {
                 return Err("expected no kept events: tests/retention has a model for them".into());
             }
-            Command::PutSaga(_) | Command::DeleteSaga(_) | Command::ReviewSagas(_) | Command::TakeEvents(_) => {
+            Command::PutSaga(_)
+            | Command::DeleteSaga(_)
+            | Command::MigrateSaga(_)
+            | Command::ReviewSagas(_)
+            | Command::TakeEvents(_) => {
                 return Err("expected no sagas: tests/sagas has a model for them".into());
             }
             Command::PutLocker(_) => return Err("expected no locker: tests/lockers.rs covers it".into()),
@@ -327,6 +331,7 @@ pub(crate) fn took_effect(answered: &Answered) -> bool {
         | Answered::ReplayChanged(_)
         | Answered::SagaStored(_)
         | Answered::SagaDeleted(_)
+        | Answered::SagasMigrated(_)
         | Answered::SagasReviewed(_)
         | Answered::EventsTaken(_)
         | Answered::SchedulePut(_)

@@ -173,6 +173,7 @@ impl Plan {
             }),
             retention_ms: self.retention_s.map(|seconds| seconds * 1_000),
             events: None,
+            search: Vec::new(),
         };
         if !self.choices.is_empty() {
             choose(&mut definition, &self.choices);

@@ -168,6 +168,9 @@ pub(crate) fn new_saga(key: &SagaKey, definition: &SagaDefinition, version: u32,
         marked: None,
         halted: None,
         halted_steps: Default::default(),
+        unreadable: Default::default(),
+        asked_again: Default::default(),
+        left_a_worker: Default::default(),
     }
 }
 

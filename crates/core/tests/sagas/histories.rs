@@ -39,6 +39,7 @@ pub(super) fn definition(steps: Vec<SagaStep>) -> SagaDefinition {
         }),
         retention_ms: None,
         events: None,
+        search: Vec::new(),
     }
 }
 

@@ -30,6 +30,10 @@ struct History {
     is_marked: bool,
     /// Whether an operator has cancelled it by force.
     is_forced: bool,
+    /// So many events came before its last migration.
+    migrated_at: usize,
+    /// Steps that a worker has had from a queue which they no longer name.
+    requeued: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -52,12 +56,13 @@ impl Ledger {
     }
 
     pub(crate) fn settled(&mut self, saga: &SagaKey, step: &str, undo: bool, verdict: &Verdict) {
+        let no_effect = self.open.get(saga).is_none_or(|history| !history.requeued.contains(step));
         let step = step.to_owned();
         let event = match verdict {
             Verdict::Ack(_) => Event::Acked { step, undo },
             Verdict::Reject(_) | Verdict::NoEffect(_) if undo => return,
             Verdict::Reject(_) => Event::Rejected { step, no_effect: false },
-            Verdict::NoEffect(_) => Event::Rejected { step, no_effect: true },
+            Verdict::NoEffect(_) => Event::Rejected { step, no_effect },
             Verdict::Retry(_) | Verdict::Unavailable(_) | Verdict::Release(_) | Verdict::Extend(_) => return,
         };
         self.open.entry(saga.clone()).or_default().events.push(event);
@@ -65,6 +70,26 @@ impl Ledger {
 
     pub(crate) fn marked(&mut self, saga: &SagaKey) {
         self.open.entry(saga.clone()).or_default().is_marked = true;
+    }
+
+    /// The order of the undos so far is judged by the version that the saga leaves, and all else by its last one.
+    pub(crate) fn migrated(&mut self, saga: &SagaKey, target: &SagaDefinition) -> Result<(), String> {
+        let history = self.open.entry(saga.clone()).or_default();
+        history.is_undone_in_reverse()?;
+        history.migrated_at = history.events.len();
+        let graph = history.graph();
+        for step in history.steps(&graph) {
+            let was = graph.step(&step);
+            let is_requeued = target.steps.iter().any(|is| is.name == was.name && is.queue != was.queue);
+            if is_requeued && history.deliveries(&step, false) > 0 {
+                history.requeued.insert(step.clone());
+            }
+            if !was.parent.is_empty() && history.was(&step, &[SagaStepState::Undoing]) {
+                // The undos of a list begin as one, so those that it gains later wait for no other step.
+                history.handled.insert(was.parent.clone());
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn handled(&mut self, saga: &SagaKey, verb: &SagaVerb) {
@@ -215,7 +240,10 @@ impl History {
         for step in self.steps(&graph) {
             let started = self.shown().find(|(_, states)| matches!(states.get(&step), Some(Undoing | Stuck)));
             let Some((_, states)) = started.filter(|(_, states)| states.get(&step) == Some(&Undoing)) else { continue };
-            if graph.step(&step).optional && self.may_be_in_doubt(&step) {
+            let is_of_older_version = self.events[..self.migrated_at]
+                .iter()
+                .any(|event| matches!(event, Event::Shown { states, .. } if states.get(&step) == Some(&Undoing)));
+            if is_of_older_version || (graph.step(&step).optional && self.may_be_in_doubt(&step)) {
                 continue;
             }
             let outer = graph.outer(&step);

@@ -13,6 +13,7 @@ mod giving_up;
 mod items;
 mod json;
 mod marked;
+mod migration;
 mod verbs;
 mod work;
 
@@ -94,6 +95,12 @@ pub(crate) struct Saga {
     pub(crate) halted: Option<HaltCause>,
     /// The steps that are stuck for that, and whether each had ended already.
     pub(crate) halted_steps: BTreeMap<String, bool>,
+    /// Their condition or path was in error, and nobody has carried them out since.
+    pub(crate) unreadable: Steps,
+    /// Those of them to which a migration has given another condition or path.
+    pub(crate) asked_again: Steps,
+    /// A worker of a queue that they no longer name has had them.
+    pub(crate) left_a_worker: Steps,
 }
 
 /// A step or an undo that is under way.
@@ -337,6 +344,7 @@ impl Saga {
     /// "An error fails the step as not done, as if it were not optional. After the pivot it is stuck."
     fn cannot_be_read(&mut self, name: &str, now: Now) {
         self.not_done.insert(name.to_owned());
+        self.unreadable.insert(name.to_owned());
         match self.place(name) {
             _ if self.needs_proof() => self.fails_without_proof(name, now),
             Where::BeforePivot | Where::Pivot => self.compensate(now),
@@ -419,6 +427,7 @@ impl Saga {
         self.halted_steps.remove(name);
         self.unknown.remove(name);
         self.not_done.remove(name);
+        self.unreadable.remove(name);
         self.done.insert(name.to_owned());
         if !output.is_empty() {
             self.outputs.insert(name.to_owned(), output);
@@ -499,15 +508,7 @@ impl Saga {
     pub(crate) fn compensate(&mut self, now: Now) {
         self.enter(SagaPhase::Compensating, now);
         self.withdraw_halted();
-        // Reported done before their turn, these steps are undone like the others.
-        for (name, result) in self.early.clone() {
-            if let StepResult::Done(output) = result
-                && !self.reached.contains(&name)
-                && !self.step(&name).undo.is_empty()
-            {
-                self.is_done(&name, output, now);
-            }
-        }
+        self.count_early_effects(now);
         // The undo of a step in doubt goes on: "it is the same undo, not a second one".
         for (name, live) in self.live.clone().into_iter().filter(|(_, live)| !live.undo) {
             match live.awaits {
@@ -523,6 +524,19 @@ impl Saga {
                         self.withdrawn.insert(name);
                     }
                 }
+            }
+        }
+    }
+
+    /// Reported done before their turn, these steps are undone like the others.
+    fn count_early_effects(&mut self, now: Now) {
+        for (name, result) in self.early.clone() {
+            if let StepResult::Done(output) = result
+                && !self.reached.contains(&name)
+                && !self.done.contains(&name)
+                && !self.step(&name).undo.is_empty()
+            {
+                self.is_done(&name, output, now);
             }
         }
     }

@@ -8,9 +8,11 @@ mod items;
 mod judged;
 mod marked;
 mod messages;
+mod migrations;
 mod proof;
 mod refused;
 mod restores;
+mod search;
 
 use bytes::Bytes;
 use ticketrail_core::command::{

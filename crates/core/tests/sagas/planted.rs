@@ -23,3 +23,14 @@ const CAUGHT: [(Bug, &str); 11] = [
 fn each_bug_is_caught() -> std::io::Result<()> {
     planting::are_caught(Bug::OF_SAGAS, &CAUGHT)
 }
+
+#[test]
+fn each_bug_of_migrations_is_caught() -> std::io::Result<()> {
+    let caught = [
+        (Bug::SetKeepsNumbers, "sagas::orders::migrations::steps::what_became_of_each_step_stays_with_its_name"),
+        (Bug::OutputKeepsNumber, "sagas::orders::migrations::steps::outputs_stay_with_their_names"),
+        (Bug::TimerKeepsNumber, "sagas::orders::migrations::steps::deadlines_windows_and_pauses_keep_their_ends"),
+        (Bug::MovedForgetsLease, "sagas::orders::migrations::messages::a_moved_message_that_was_leased_is_undone"),
+    ];
+    planting::are_caught(Bug::OF_MIGRATIONS, &caught)
+}

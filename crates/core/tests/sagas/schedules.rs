@@ -44,7 +44,7 @@ fn name(schedule: &str) -> ScheduleRef {
 }
 
 /// A schedule that starts an order each hour.
-fn hourly(world: &World, schedule: &str, overlap: Overlap) -> PutSchedule {
+pub(super) fn hourly(world: &World, schedule: &str, overlap: Overlap) -> PutSchedule {
     let start = StartSaga { input: "count".into(), ..StartSaga::default() };
     let settings = ScheduleSettings {
         expression: "0 * * * *".into(),
@@ -58,7 +58,7 @@ fn hourly(world: &World, schedule: &str, overlap: Overlap) -> PutSchedule {
 }
 
 /// An hour passes, and the leader starts what is due.
-fn run(world: &mut World) -> Done {
+pub(super) fn run(world: &mut World) -> Done {
     world.outage(HOUR)?;
     let now = Timestamp(world.now.cluster);
     let Answer::Schedules(due) = world.ask(&Query::DueSchedules { now, limit: 10 })? else {

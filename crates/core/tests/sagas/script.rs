@@ -247,6 +247,7 @@ impl ScriptRunner {
             }),
             retention_ms: time(args, "retention")?,
             events: None,
+            search: Vec::new(),
         })
     }
 

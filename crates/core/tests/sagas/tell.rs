@@ -71,6 +71,7 @@ pub(crate) fn command(command: &Command) -> String {
         Command::DeleteQueue(delete) => format!("delete {}", name(&delete.queue)),
         Command::Expire(expire) => format!("expire {} leases", expire.leases.len()),
         Command::Tick(_) => "tick".into(),
+        Command::MigrateSaga(migrate) => format!("migrate {} to version {}", migrate.ids.join(" "), migrate.version),
         Command::PutSaga(put) => {
             let steps = put.definition.iter().flat_map(|definition| &definition.steps).map(|step| {
                 let after = step.after.as_ref().map_or("above".into(), |after| after.steps.join("+"));
@@ -242,6 +243,10 @@ pub(crate) fn answer(answer: &Result<Answered, Rejection>) -> String {
         Ok(Answered::Ticked(ticked)) => format!("{} fired", ticked.fired),
         Ok(Answered::SagaStored(stored)) if stored.unchanged => format!("version {} as before", stored.version),
         Ok(Answered::SagaStored(stored)) => format!("version {}", stored.version),
+        Ok(Answered::SagasMigrated(migrated)) => {
+            let results = migrated.results.iter().map(|result| format!("{:?} {}", result.outcome(), result.text));
+            results.collect::<Vec<_>>().join(", ").trim_end().into()
+        }
         Ok(_) => "ok".into(),
     }
 }

@@ -38,6 +38,7 @@ pub(crate) struct QueueFacts {
     pub(crate) depth: u64,
 }
 
+#[derive(Clone)]
 pub(crate) struct World {
     pub(crate) view: MemView,
     pub(crate) log: Vec<(LogPosition, Entry)>,
@@ -304,6 +305,9 @@ impl World {
                     self.forget(forgotten)?;
                 }
                 Ok(())
+            }
+            (Command::MigrateSaga(command), Ok(Answered::SagasMigrated(migrated))) => {
+                self.migrated(command, &migrated.results)
             }
             (Command::FireSchedules(_) | Command::TriggerSchedule(_), Ok(_)) => self.scheduled(),
             (Command::PurgeQueue(purge), Ok(_)) => self.empty(purge.queue.as_ref(), false),

@@ -57,6 +57,7 @@ impl ScriptRunner {
                 | Answered::ReplayChanged(_)
                 | Answered::SagaStored(_)
                 | Answered::SagaDeleted(_)
+                | Answered::SagasMigrated(_)
                 | Answered::SagasReviewed(_)
                 | Answered::EventsTaken(_)
                 | Answered::SchedulePut(_)
@@ -188,6 +189,7 @@ impl ScriptRunner {
             Some(
                 answered @ (Answered::SagaStored(_)
                 | Answered::SagaDeleted(_)
+                | Answered::SagasMigrated(_)
                 | Answered::SagasReviewed(_)
                 | Answered::EventsTaken(_)),
             ) => {

@@ -182,10 +182,14 @@ impl Saga {
             self.resume(now);
             return Told::Retried;
         }
+        if self.asks_again(name, now) {
+            return Told::Retried;
+        }
         // "Sent again, same key", and "without asking again".
         let undo = self.is_at_undo(name);
         if self.step(name).each.is_empty() && self.stuck.remove(name) {
             self.reported.remove(&(name.to_owned(), undo));
+            self.unreadable.remove(name);
             match undo {
                 false => self.set_live(name, now),
                 true => self.start_undo(name, now),

@@ -100,6 +100,8 @@ impl Saga {
     pub(crate) fn is_unacked(&mut self, name: &str, how: Unacked, budget: Budget, now: Now) -> bool {
         let place = self.place(name);
         let is_compensating = self.phase == SagaPhase::Compensating;
+        // A worker cannot vouch for what the workers of another queue have done.
+        let how = if how == Unacked::Vouched && self.left_a_worker.contains(name) { Unacked::Rejected } else { how };
         let Some(live) = self.live.get_mut(name) else { return true };
         let (undo, is_last) = (live.undo, live.is_last);
         let Awaits::Worker(message) = &mut live.awaits else { return true };

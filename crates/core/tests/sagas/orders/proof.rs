@@ -51,7 +51,7 @@ pub(super) fn with_inbox(name: &str, max: u32) -> Receive {
 }
 
 /// A worker with an inbox answers all that is ready. Returns the steps, with a `?` after each check.
-fn inbox(world: &mut World, name: &str, verdict: &Verdict) -> Result<Vec<String>, String> {
+pub(super) fn inbox(world: &mut World, name: &str, verdict: &Verdict) -> Result<Vec<String>, String> {
     let taken = deliveries(world, with_inbox(name, 1_000))?;
     settle_all(world, &taken, verdict)?;
     let steps = taken.into_iter().filter_map(|delivery| delivery.saga);

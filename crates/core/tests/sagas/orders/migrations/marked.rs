@@ -1,0 +1,101 @@
+//! Sagas that a restored cluster may have run further. The model does not know their checks.
+
+use ticketrail_core::query::HaltCause;
+
+use super::super::marked::{force, is_halted, ship};
+use super::super::proof::inbox;
+use super::*;
+
+fn restored(steps: Vec<SagaStep>) -> Result<World, String> {
+    let mut world = World { is_modelled: false, ..paid(steps)? };
+    world.restore(0)?;
+    Ok(world)
+}
+
+#[test]
+fn a_halted_saga_stays_marked_and_halted_and_goes_on_in_its_new_queue() -> Done {
+    let mut world = restored(vec![pay(), ship()])?;
+    inbox(&mut world, VOID, &acked(""))?;
+    cancel(&mut world)?;
+    let version = world.store(definition(vec![behind(&["pay"], in_queue("freight", ship())), behind(&[], pay())]))?;
+    let result = results(&mut world, &request(version, &["o-1"]))?.remove(0);
+    assert_eq!((result.outcome(), result.halted), (MigrationOutcome::Migrated, true), "{result:?}");
+    is_halted(&world, "ship", HaltCause::Cancelled)?;
+    retry(&mut world, "ship")?;
+    // The earlier cluster may have shipped it from the old queue.
+    is_halted(&world, "ship", HaltCause::Unproven)?;
+    retry(&mut world, "ship")?;
+    assert!(info(&world)?.marked);
+    answer(&mut world, "freight", &acked(""))?;
+    shows(&world, Completed, "SHIPPED", &[]);
+    Ok(())
+}
+
+#[test]
+fn a_halted_saga_gains_an_undo_and_is_cancelled_by_force() -> Done {
+    let mut world = restored(vec![without_undo(pay()), ship()])?;
+    cancel(&mut world)?;
+    assert!(moves(&mut world, vec![pay(), ship()])?.halted);
+    force(&mut world)?;
+    assert_eq!(inbox(&mut world, VOID, &acked(""))?, ["pay"]);
+    shows(&world, Compensated, "CANCELLED", &[("pay", Undone)]);
+    Ok(())
+}
+
+#[test]
+fn the_steps_still_to_come_are_protected_like_begun_ones() -> Done {
+    let mut world = restored(vec![pay(), signal("approve"), reserve(), ship()])?;
+    for (wrong, step) in [
+        (vec![pay(), signal("approve"), ship()], "reserve"),
+        (vec![pay(), signal("approve"), without_undo(reserve()), ship()], "reserve"),
+        (vec![pay(), signal("approve"), reserve(), SagaStep { pivot: true, ..signal("ship") }], "ship"),
+    ] {
+        stays(&mut world, wrong, MigrationCause::Restored, step)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn so_are_those_of_a_saga_that_was_past_its_pivot_at_the_restore() -> Done {
+    let mut world = restored(vec![pay(), pivot(), plain("pack"), plain("mail")])?;
+    assert!(!info(&world)?.marked);
+    stays(&mut world, vec![pay(), pivot(), plain("pack"), plain("letter")], MigrationCause::Restored, "mail")
+}
+
+#[test]
+fn a_marked_saga_that_gains_a_step_or_a_condition_halts() -> Done {
+    for next in [vec![plain("pack"), plain("weigh")], vec![when("input.total > 100", plain("pack"))]] {
+        let mut world = restored(vec![pay(), signal("approve"), plain("pack"), ship()])?;
+        inbox(&mut world, VOID, &acked(""))?;
+        assert!(moves(&mut world, [vec![pay(), signal("approve")], next, vec![ship()]].concat())?.halted);
+        is_halted(&world, "approve", HaltCause::Unproven)?;
+        retry(&mut world, "approve")?;
+        shows(&world, Running, "", &[("approve", Live)]);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_step_that_is_stuck_only_because_of_a_halt_has_not_begun() -> Done {
+    let mut world = restored(vec![pay(), signal("approve"), ship()])?;
+    inbox(&mut world, VOID, &acked(""))?;
+    cancel(&mut world)?;
+    assert!(moves(&mut world, vec![pay(), plain("fraud"), signal("approve"), ship()])?.halted);
+    is_halted(&world, "fraud", HaltCause::Cancelled)?;
+    shows(&world, Running, "NEEDS_REVIEW", &[("approve", Pending)]);
+    assert_eq!(world.messages("orders.review")?.len(), 1);
+    Ok(())
+}
+
+#[test]
+fn an_open_check_is_sent_again_and_still_holds_the_saga() -> Done {
+    let mut world = restored(vec![pay(), ship()])?;
+    let refunded = SagaStep { undo: "refunds".into(), ..behind(&[], pay()) };
+    assert!(!moves(&mut world, vec![behind(&["pay"], ship()), refunded])?.halted);
+    is_empty(&world, VOID);
+    is_empty(&world, "ship");
+    assert_eq!(inbox(&mut world, "refunds", &acked(""))?, ["pay?"]);
+    answer(&mut world, "ship", &acked(""))?;
+    shows(&world, Completed, "SHIPPED", &[]);
+    Ok(())
+}
