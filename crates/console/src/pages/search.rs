@@ -79,6 +79,7 @@ fn page(look: &Look, text: &str, hits: &Hits) -> Markup {
         @if !sagas.is_empty() {
             section {
                 h2 { "Sagas" }
+                @if *more { p { a href=(look.url("/sagas", [("key", text)])) { "List all of them, newest first" } } }
                 (super::sagas::list(look, sagas))
             }
         }

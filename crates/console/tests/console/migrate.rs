@@ -184,6 +184,25 @@ async fn a_saga_that_compensates_is_reached_too() {
 }
 
 #[tokio::test]
+async fn an_undo_that_has_gone_to_the_old_queue_is_reported() {
+    let site = upgraded().await;
+    let steps = |undo| [Step::queue("hold", "holds").undo("voids"), pay().undo(undo), Step::signal("accept")];
+    define(&site, steps("mails")).await;
+    let orders = site.client.saga("order");
+    orders.start("o-1", "x").await.expect("started");
+    for step in ["hold", "pay"] {
+        orders.complete("o-1", step).await.expect("done");
+    }
+    orders.cancel("o-1", "no").await.expect("cancelled");
+    next(&site, "mails").await.ack().await.expect("taken");
+    define(&site, steps("refunds")).await;
+    let warning = "An undo has already gone to the old queue in 1 saga";
+    let (_, question) = site.get(ALL).await;
+    says(&question, &[warning, ">o-1</a>"]);
+    says(&site.post(ALL, &filled(&question), ORIGIN).await.1, &[FINISHED, warning, ">o-1</a>"]);
+}
+
+#[tokio::test]
 async fn a_group_of_stuck_sagas_moves_without_any_other() {
     let site = upgraded().await;
     define(&site, [pay().pivot()]).await;

@@ -49,3 +49,15 @@ async fn spaces_count_if_a_key_has_them_and_are_dropped_otherwise() {
     assert_eq!(found("Ann").await, [0; 0]);
     assert_eq!(site.get("/search?q=++").await.0, StatusCode::SEE_OTHER);
 }
+
+#[tokio::test]
+async fn a_customer_with_many_orders_has_a_link_to_all_of_them() {
+    let site = shop().await;
+    let start = async |number: u32| {
+        site.client.saga("order").start(format!("o-{number}"), &json!({ "customer": "ann" })).await.expect("started");
+    };
+    futures::future::join_all((0..120).map(start)).await;
+    start(120).await;
+    says(&site.get("/search?q=ann").await.1, &["/sagas?key=ann"]);
+    says(&site.get("/sagas?key=ann").await.1, &["id=o-120"]);
+}

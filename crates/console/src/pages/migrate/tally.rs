@@ -49,6 +49,9 @@ pub(super) struct Tally {
     pub(super) moved: u64,
     /// Of those, how many are halted afterwards.
     halted: u64,
+    /// Of those, how many have sent an undo to another queue than the target's, and the first of them.
+    missed: u64,
+    missed_examples: Vec<(String, bool)>,
     /// In how many of them each step or undo starts, or has its message moved.
     started_steps: BTreeMap<String, u64>,
     started_undos: BTreeMap<String, u64>,
@@ -65,7 +68,7 @@ impl Tally {
     /// Counts an answer of the cluster.
     pub(super) fn add(&mut self, result: SagaMigration, is_shadow: bool) {
         let left = match result.outcome {
-            MigrationOutcome::Migrated => return self.add_moved(result),
+            MigrationOutcome::Migrated => return self.add_moved(result, is_shadow),
             MigrationOutcome::Duplicate => return,
             MigrationOutcome::Ended => Left::Ended,
             MigrationOutcome::NotFound => Left::Gone,
@@ -81,9 +84,15 @@ impl Tally {
         }
     }
 
-    fn add_moved(&mut self, result: SagaMigration) {
+    fn add_moved(&mut self, result: SagaMigration, is_shadow: bool) {
         self.moved += 1;
         self.halted += u64::from(result.halted);
+        if !result.missed_undos.is_empty() {
+            self.missed += 1;
+            if self.missed_examples.len() < EXAMPLES {
+                self.missed_examples.push((result.id, is_shadow));
+            }
+        }
         for (counts, steps) in [
             (&mut self.started_steps, result.started_steps),
             (&mut self.started_undos, result.started_undos),
@@ -145,6 +154,16 @@ impl Tally {
                     }
                 }
             }
+            @if self.missed > 0 {
+                div.notice.warn {
+                    div {
+                        strong { "An undo has already gone to the old queue in " (count(self.missed, "saga")) "." }
+                        " It is not sent again, so check what that queue's worker has done: "
+                        (links(&self.missed_examples, self.missed, &url))
+                        ". A dry run with rail lists them all."
+                    }
+                }
+            }
             @if !groups.is_empty() { ul.cards { @for group in groups { li { (group.shown(&url)) } } } }
         }
     }
@@ -171,15 +190,20 @@ impl Group {
                     @if let Left::Refused { step, .. } = &self.left { @if !step.is_empty() { " at " strong { (step) } } }
                 }
                 p.said { (advice) }
-                p.text.said {
-                    @for (place, (id, is_shadow)) in self.examples.iter().enumerate() {
-                        @if place > 0 { ", " }
-                        a href=(url(id, *is_shadow)) { (clip(id, 40)) }
-                    }
-                    @if self.sagas > self.examples.len() as u64 { ", …" }
-                }
+                p.text.said { (links(&self.examples, self.sagas, url)) }
             }
         }
+    }
+}
+
+/// Links to the first few of `all` sagas.
+fn links(examples: &[(String, bool)], all: u64, url: &impl Fn(&str, bool) -> String) -> Markup {
+    html! {
+        @for (place, (id, is_shadow)) in examples.iter().enumerate() {
+            @if place > 0 { ", " }
+            a href=(url(id, *is_shadow)) { (clip(id, 40)) }
+        }
+        @if all > examples.len() as u64 { ", …" }
     }
 }
 
