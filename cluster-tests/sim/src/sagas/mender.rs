@@ -55,10 +55,15 @@ impl Mender {
             match result.outcome() {
                 Outcome::NotFound => {}
                 Outcome::Refused if result.cause == "leased" => self.count("migrations refused for a lease", 1),
+                // Its worker in the draft has yet to answer, or the saga ends there.
+                Outcome::Refused if result.cause == "attempted" && versions::changes_workers(&result.step) => {
+                    self.count("migrations refused for an attempt", 1);
+                }
                 Outcome::Migrated if self.moves_back(&result.id).await => {}
                 Outcome::Migrated | Outcome::Duplicate | Outcome::Ended => self.pending.retain(|id| *id != result.id),
                 Outcome::Refused | Outcome::Unspecified => {
-                    self.shared.wrong(format!("expected only a lease to keep a saga in its draft, but got {result:?}"));
+                    self.shared
+                        .wrong(format!("expected only a worker to keep a saga in its draft, but got {result:?}"));
                     self.pending.retain(|id| *id != result.id);
                 }
             }

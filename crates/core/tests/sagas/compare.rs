@@ -197,8 +197,14 @@ pub(crate) fn outputs(saga: &Saga, name: &str, undo: bool) -> Vec<SagaOutput> {
     let chain = index.map(|index| saga.chain(&outer, index)).unwrap_or_default();
     let own: Vec<&String> = chain.iter().take_while(|step| *step != name).collect();
     let travels = |step: &String| before.contains(step) || own.contains(&step) || (undo && step == name);
+    // The undo of a step that was completed early may come after others that were, and that the saga has never reached.
+    let early = |step: &str| match saga.early.get(step) {
+        Some(StepResult::Done(output)) if undo && !output.is_empty() => Some(output),
+        _ => None,
+    };
     let output = |step: &str, called: &str| {
-        saga.outputs.get(step).map(|output| SagaOutput { step: called.into(), output: output.clone() })
+        let output = saga.outputs.get(step).or_else(|| early(step));
+        output.map(|output| SagaOutput { step: called.into(), output: output.clone() })
     };
     let steps = saga
         .steps()
