@@ -37,6 +37,10 @@ def work(step, order):
         db.execute("BEGIN IMMEDIATE")
         undone, output = db.execute("SELECT undone, output FROM inbox WHERE key = ?", [key]).fetchone() or (None, b"")
         if step.undo:
+            if undone is None and step.new_undo:  # the undo comes from a migration, so the step may have run without this inbox
+                if step.step_unknown:
+                    raise Refused("NO_RECORD", "check whether the step took effect, undo that by hand, and complete the undo")
+                undone = 0
             if undone == 0:  # what never happened needs no undo, …
                 release(order)
             db.execute("INSERT OR REPLACE INTO inbox VALUES (?, 1, x'')", [key])  # … but a late call must find this

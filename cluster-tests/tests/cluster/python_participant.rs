@@ -4,11 +4,13 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use ticketrail_client::Client;
-use ticketrail_client::saga::{Definition, Phase, Saga, Step};
+use ticketrail_client::saga::{Definition, Migration, Phase, Saga, Step};
 use ticketrail_cluster_tests::server::Server;
+use ticketrail_poll::until_async;
 
 use crate::turns;
 
@@ -43,7 +45,7 @@ async fn a_worker_in_plain_python_keeps_the_contract() -> anyhow::Result<()> {
         .step(Step::queue("reserve", "stock.reserve").undo("stock.release"))
         .step(Step::signal("pay"))
         .step(Step::instant("confirm").pivot())
-        .deadline(std::time::Duration::from_secs(60));
+        .deadline(Duration::from_secs(60));
     client.admin().put_saga_definition(definition).await?;
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/examples/participant.py");
     let stock = dir.path().join("shop.db");
@@ -64,11 +66,25 @@ async fn a_worker_in_plain_python_keeps_the_contract() -> anyhow::Result<()> {
     orders.start("sold out", &serde_json::json!({ "item": "spoon" })).await?;
     ensure!(ended(&orders, "sold out").await? == Phase::Compensated);
 
-    drop(worker);
     let look = "import sqlite3, sys; print(sqlite3.connect(sys.argv[1]).execute('SELECT free FROM stock').fetchall())";
-    let output = Command::new(&python).args(["-c", look]).arg(&stock).output()?;
-    let free = String::from_utf8_lossy(&output.stdout);
-    ensure!(free.trim() == "[(9,)]", "expected one of ten cups to be gone, but the stock is {free}");
+    let free = || anyhow::Ok(String::from_utf8(Command::new(&python).args(["-c", look]).arg(&stock).output()?.stdout)?);
+    ensure!(free()?.trim() == "[(9,)]", "expected one of ten cups to be gone, but the stock is {}", free()?);
+
+    // Another worker has reserved a cup of its own, before the step had an undo.
+    let late =
+        |reserve| Definition::new("late").step(reserve).step(Step::signal("pay")).deadline(Duration::from_secs(60));
+    let (reserve, sagas) = (Step::queue("reserve", "shelves"), client.saga("late"));
+    client.admin().put_saga_definition(late(reserve.clone())).await?;
+    sagas.start("o-1", &cup).await?;
+    sagas.complete("o-1", "reserve").await?;
+    client.admin().put_saga_definition(late(reserve.undo("stock.release"))).await?;
+    until_async("format 12", async || client.admin().has_format(12).await.expect("an answer")).await;
+    client.admin().migrate_sagas(&Migration::new("late", 2), ["o-1"]).await?;
+    sagas.cancel("o-1", "asked").await?;
+    ensure!(ended(&sagas, "o-1").await? == Phase::Compensated);
+
+    drop(worker);
+    ensure!(free()?.trim() == "[(10,)]", "expected that cup to come back, but the stock is {}", free()?);
     Ok(())
 }
 

@@ -311,8 +311,10 @@ pub(crate) fn delivery(delivery: Delivery, skipped: std::time::Duration) -> v1::
         first_enqueued_at,
     } = delivery;
     let said = Said { content, enqueued_at_ms: enqueued_at.0, dead_letter, group, priority };
+    let mut message = message(id, queue, said);
+    saga.iter().for_each(|step| saga::flag_new_undo(step, &mut message));
     v1::Delivery {
-        message: Some(message(id, queue, said)),
+        message: Some(message),
         lease_remaining: (!token.is_empty()).then(|| duration_of_ms(remaining_ms)),
         lease_token: token,
         receive_count,

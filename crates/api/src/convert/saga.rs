@@ -261,6 +261,16 @@ pub(crate) fn delivery(delivery: SagaDelivery, skipped: Duration) -> v1::SagaDel
     }
 }
 
+/// Repeats `new_undo` in a header, which workers of any client and release can read. One of the saga's own must not pass for it.
+pub(crate) fn flag_new_undo(delivery: &SagaDelivery, message: &mut v1::Message) {
+    const HEADER: &str = "ticketrail-new-undo";
+    if delivery.new_undo {
+        message.headers.insert(HEADER.to_owned(), if delivery.step_unknown { "unknown" } else { "done" }.to_owned());
+    } else if delivery.message.undo {
+        message.headers.remove(HEADER);
+    }
+}
+
 /// The step that a message belongs to.
 pub(crate) fn step_of_message(message: SagaMessage) -> v1::SagaDelivery {
     let idempotency_key = message.idempotency_key();

@@ -92,7 +92,7 @@ pub struct SagaDetails {
     /// restored moment. So it goes on, or is undone, only on proof from its workers, and otherwise gets stuck with the code
     /// `RESTORED`.
     pub marked: bool,
-    /// Why a marked saga is halted: `deadline`, `cancelled`, `failure`, `unproven` or `undone`. No step starts until an operator
+    /// Why a marked saga is halted: `deadline`, `cancelled`, `failure`, `unproven`, `migrated` or `undone`. No step starts until an operator
     /// [retries](super::Saga::retry) it or [cancels it by force](super::CancelCall::force).
     pub halted_by: Option<String>,
     /// The keys that the [`search`](super::Definition::search) of its definition has given; empty without

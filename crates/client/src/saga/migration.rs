@@ -151,7 +151,8 @@ pub struct SagaMigration {
     pub moved_steps: Vec<String>,
     /// Whether a restore has marked the saga, and it is [halted](super::SagaDetails::halted_by) afterwards.
     pub halted: bool,
-    /// The undos that the target version would have sent, and that the saga will not. For one that has ended, only a dry run has them.
+    /// The undos that the target version would have sent, and that the saga will not. For one that has ended or has that version,
+    /// only a dry run has them.
     pub missed_undos: Vec<MissedUndo>,
     /// How many more of those there are, for which the answer had no room.
     pub missed_undos_omitted: u32,
@@ -316,7 +317,7 @@ pub struct MissedUndo {
     pub unknown: bool,
     /// The step's output; empty without [`Migration::with_payloads`].
     pub output: Bytes,
-    /// The other queue to which the saga's own version has sent the undo. Its worker may have undone the step.
+    /// The other queue to which the saga has sent the undo. Its worker may have undone the step.
     pub sent_to: Option<String>,
     /// Whether an operator has given that undo up.
     pub given_up: bool,

@@ -162,12 +162,12 @@ fn bit_of(index: u32) -> (usize, u8) {
     (usize::try_from(index / u8::BITS).unwrap_or(usize::MAX), 1u8.wrapping_shl(index % u8::BITS))
 }
 
-fn has_bit(bits: &[u8], index: u32) -> bool {
+pub(super) fn has_bit(bits: &[u8], index: u32) -> bool {
     let (byte, bit) = bit_of(index);
     bits.get(byte).is_some_and(|byte| byte & bit != 0)
 }
 
-fn set_bit(bits: &mut Vec<u8>, index: u32) {
+pub(super) fn set_bit(bits: &mut Vec<u8>, index: u32) {
     let (byte, bit) = bit_of(index);
     bits.resize(bits.len().max(byte.saturating_add(1)), 0);
     bits.get_mut(byte).into_iter().for_each(|byte| *byte |= bit);

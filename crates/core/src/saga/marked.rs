@@ -200,6 +200,11 @@ impl Instance {
             HaltCause::Unproven => {
                 format!("a done step is unproven, and may have been undone before the restore; {advice}")
             }
+            HaltCause::Migrated => format!(
+                "a migration has changed {}, and work from before the restore could be done twice; ask the workers of the old \
+                 version, then retry it or cancel it by force",
+                self.record.unconfirmed_changes().unwrap_or_default()
+            ),
             HaltCause::Undone => "a step was undone before the restore; cancel the saga by force".to_owned(),
         };
         self.stick(txn, at, Why { code: RESTORED, text: &text })
@@ -244,7 +249,7 @@ impl Instance {
 /// A cause replaces one of lower precedence: an operator must hear of whatever speaks against a retry.
 fn precedence(cause: HaltCause) -> u8 {
     match cause {
-        HaltCause::Deadline | HaltCause::Failure | HaltCause::Unproven => 0,
+        HaltCause::Deadline | HaltCause::Failure | HaltCause::Unproven | HaltCause::Migrated => 0,
         HaltCause::Cancelled => 1,
         HaltCause::Undone => 2,
     }

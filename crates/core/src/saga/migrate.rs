@@ -6,6 +6,7 @@
 
 mod branches;
 mod check;
+mod deadline;
 mod follow;
 mod foresight;
 mod missed;
@@ -68,7 +69,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &MigrateSaga) -> Result<Answered, 
     batch(txn, command, Mode::Apply).map(Answered::SagasMigrated)
 }
 
-/// Carries it out in a transaction that is never finished, and also reports the undos that ended sagas have missed.
+/// Carries it out in a transaction that is never finished, and also reports the missed undos of sagas that do not move.
 pub(crate) fn dry_run(txn: &mut Txn<'_>, command: &MigrateSaga, with_payloads: bool) -> Result<SagasMigrated, Error> {
     txn.savepoint();
     batch(txn, command, Mode::DryRun { with_payloads })
@@ -85,6 +86,10 @@ fn batch(txn: &mut Txn<'_>, command: &MigrateSaga, mode: Mode) -> Result<SagasMi
     let keys = keys_of(command)?;
     let target = target_of(txn, command)?;
     let share = txn.share(limits::MIGRATION_SHARE);
+    let unmoved = |txn: &mut Txn<'_>, saga: &Instance| match mode {
+        Mode::Apply => Ok(SagaMigration::default()),
+        Mode::DryRun { .. } => missed::undos(txn, saga, &target, with_payloads),
+    };
     let (mut migrated, mut bytes) = (SagasMigrated::default(), 0usize);
     for key in &keys {
         if !migrated.results.is_empty() && (txn.has_used(share) || bytes > limits::MIGRATION_ANSWER_BYTES) {
@@ -98,13 +103,8 @@ fn batch(txn: &mut Txn<'_>, command: &MigrateSaga, mode: Mode) -> Result<SagasMi
         };
         let (from_version, phase) = (saga.record.version, saga.record.phase);
         let result = match saga.phase()? {
-            _ if from_version == command.version => SagaMigration::default().with(MigrationOutcome::Duplicate),
-            SagaPhase::Completed | SagaPhase::Compensated if mode == Mode::Apply => {
-                SagaMigration::default().with(MigrationOutcome::Ended)
-            }
-            SagaPhase::Completed | SagaPhase::Compensated => {
-                missed::undos(txn, &saga, &target, with_payloads)?.with(MigrationOutcome::Ended)
-            }
+            _ if from_version == command.version => unmoved(txn, &saga)?.with(MigrationOutcome::Duplicate),
+            SagaPhase::Completed | SagaPhase::Compensated => unmoved(txn, &saga)?.with(MigrationOutcome::Ended),
             SagaPhase::Running | SagaPhase::Compensating => match Move::checked(txn, &mut saga, &target) {
                 // It may need most of an entry, so it begins the next request.
                 Ok(checked) if checked.rows.are_many() && migrated.has_moved_any() => break,
@@ -193,7 +193,6 @@ impl Move {
         check::steps(saga, &versions, &progress)?;
         check::events(txn, saga, target)?;
         let branches = Branches::of(txn, saga, &versions, &progress)?;
-        check::deadline(txn, saga, &versions, &progress)?;
         let rows = Rows::of(txn, saga, &versions.numbers)?;
         // After the refusals that last, and before those that the answer of a worker can lift.
         follow::check_leases(txn, saga, &versions)?;
@@ -215,7 +214,7 @@ impl Move {
         renumber::run(txn, &mut saga, &versions.numbers)?;
         saga.set_version(command.version, versions.target.clone());
         if progress.is_restored {
-            record::distrust_new_steps(&mut saga, &versions);
+            record::distrust_steps(&mut saga, &versions, &branches);
         }
         saga.note(txn, SagaEventKind::Migrated, None, Why::reason(&text));
         saga.index_all(txn)?;
@@ -229,8 +228,8 @@ impl Move {
         if proves_again {
             saga.prove_again(txn)?;
         }
-        if branches.needs_operator {
-            saga.doubt_again(txn)?;
+        if !branches.to_confirm.is_empty() {
+            saga.halt_for_changes(txn)?;
         }
         saga.end_deferrals(txn, None)?;
         saga.advance(txn)?;

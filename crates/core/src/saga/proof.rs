@@ -142,10 +142,12 @@ impl Instance {
         Ok(())
     }
 
-    /// Halts it for a new doubt, for which no operator has vouched yet.
-    pub(crate) fn doubt_again(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
-        self.record.proof.get_or_insert_default().vouched = false;
-        self.lack_proof(txn)
+    /// Halts it for the steps that a migration has changed. If it is halted for others already, its stuck steps name all.
+    pub(crate) fn halt_for_changes(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        if self.record.halt_cause() == Some(HaltCause::Migrated) {
+            self.record.set_halt(None);
+        }
+        self.halt_if_unproven(txn)
     }
 
     /// Whether it goes on only on proof, and no worker of this cluster has had its pivot.
@@ -270,7 +272,8 @@ impl Instance {
     pub(crate) fn give_up_checks(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
         self.withdraw_checks(txn)?;
         self.end_deferrals(txn, None)?;
-        self.doubt_again(txn)
+        self.record.proof.get_or_insert_default().vouched = false;
+        self.lack_proof(txn)
     }
 
     /// A step has ended, and no inbox has said so. A partner answers a repeated key with its old result, even after the undo.
@@ -324,16 +327,21 @@ impl Instance {
         if let Some(proof) = &mut self.record.proof {
             proof.vouched |= cause == Some(HaltCause::Unproven) || is_planted(Bug::AnyRetryVouches);
         }
+        if cause == Some(HaltCause::Migrated) {
+            self.record.confirm_changes();
+        }
     }
 
-    /// Halts it if a step lacks proof. An earlier halt keeps its cause, so that a retry which is meant for that cause vouches for nothing.
+    /// Halts it if a step lacks proof, or a migration has changed one. An earlier halt keeps its cause, so that a retry which is meant
+    /// for that cause vouches for nothing.
     pub(crate) fn halt_if_unproven(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
-        if self.is_unproven() && self.record.halt_cause().is_none() {
-            self.record.keep_pauses();
-            self.halt(txn, HaltCause::Unproven)
-        } else {
-            Ok(())
-        }
+        let cause = match self.record.halt_cause() {
+            None if self.record.unconfirmed_changes().is_some() && self.is_proving() => HaltCause::Migrated,
+            None if self.is_unproven() => HaltCause::Unproven,
+            None | Some(_) => return Ok(()),
+        };
+        self.record.keep_pauses();
+        self.halt(txn, cause)
     }
 
     fn is_unproven(&self) -> bool {

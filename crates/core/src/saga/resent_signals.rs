@@ -11,7 +11,7 @@ use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
 use crate::state::Txn;
 
-/// Whether a call is such a signal: one for the pivot, or a failure that the cause `unproven` or `deadline` would hide.
+/// Whether a call is such a signal: one for the pivot, or a failure that the cause `unproven`, `migrated` or `deadline` would hide.
 pub(super) fn is_kept(saga: &Instance, at: At, part: &CompleteStep, result: &StepResult) -> Result<bool, Fault> {
     if part.undo || part.give_up || !saga.is_proving() || saga.step(at.step)?.kind() != StepKind::Signal {
         return Ok(false);
@@ -22,7 +22,7 @@ pub(super) fn is_kept(saga: &Instance, at: At, part: &CompleteStep, result: &Ste
         (Some(cause), StepResult::Done(_)) => is_pivot && cause != HaltCause::Undone,
         (Some(cause), StepResult::Failed(_)) => {
             let matters = is_pivot || saga.fails_saga(at)? || saga.record.is_halted_at(at);
-            matches!(cause, HaltCause::Unproven | HaltCause::Deadline)
+            matches!(cause, HaltCause::Unproven | HaltCause::Migrated | HaltCause::Deadline)
                 && matters
                 && !Steps(saga.record.done).has(at.step)
         }

@@ -33,7 +33,7 @@ impl Story {
         self.lookups.insert(cause);
         self.has_shipped()
             || match cause {
-                HaltCause::Cancelled | HaltCause::Undone => false,
+                HaltCause::Cancelled | HaltCause::Undone | HaltCause::Migrated => false,
                 HaltCause::Unproven if self.has_branches() => !PAYMENTS.iter().any(|step| self.shop.has_seen(step)),
                 HaltCause::Unproven if stuck_at == PAYMENTS[1] && self.payments() > 1 => false,
                 HaltCause::Unproven => {

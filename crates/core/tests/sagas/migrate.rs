@@ -59,7 +59,7 @@ impl World {
             Ok(other) => return Err(format!("expected a migration, but got {other:?}")),
             Err(rejection) => Err(rejection),
         };
-        for result in foretold.iter_mut().flatten().filter(|result| result.outcome() == MigrationOutcome::Ended) {
+        for result in foretold.iter_mut().flatten().filter(|result| result.outcome() != MigrationOutcome::Migrated) {
             (result.missed_undos, result.missed_undos_omitted) = (Vec::new(), 0);
         }
         equal("the answer, after its dry run", &foretold, &results)?;

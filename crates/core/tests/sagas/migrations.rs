@@ -30,6 +30,9 @@ const STATES_IF_REFUSED: usize = 1_000;
 /// So many failing histories are shown.
 const SHOWN: usize = 20;
 
+/// The queue to which the undo of each undone step has gone.
+type UndoQueues = BTreeMap<String, String>;
+
 /// How often something was met.
 #[derive(Default)]
 struct Tally(BTreeMap<String, u32>);
@@ -80,7 +83,7 @@ fn play(seed: u32, tally: &mut Tally) -> Done {
     let mut world = World::in_format(UseFormat::newest())?;
     world.store(draw(dice))?;
     change(&mut world, SagaVerb::Start(StartSaga { input: INPUT.into(), ..StartSaga::default() }))?;
-    let mut late = Steps::new();
+    let (mut late, mut undone_in) = (Steps::new(), UndoQueues::new());
     for _ in 0..3 {
         for _ in 0..dice.below(8) {
             // Small sagas end soon, so most acts that would end this one are left out.
@@ -91,7 +94,7 @@ fn play(seed: u32, tally: &mut Tally) -> Done {
             }
         }
         let target = edit(dice, &world.sagas[0].definition);
-        migrate(&mut world, &target, &mut late, tally).map_err(|wrong| world.with_transcript(wrong))?;
+        migrate(&mut world, &target, &mut late, &mut undone_in, tally).map_err(|wrong| world.with_transcript(wrong))?;
         if world.sagas[0].has_ended() {
             break;
         }
@@ -103,9 +106,18 @@ fn play(seed: u32, tally: &mut Tally) -> Done {
     if world.replay()? == world.view { Ok(()) } else { Err("replay(log) is not the state".into()) }
 }
 
-fn migrate(world: &mut World, target: &SagaDefinition, late: &mut Steps, tally: &mut Tally) -> Done {
+fn migrate(
+    world: &mut World,
+    target: &SagaDefinition,
+    late: &mut Steps,
+    undone_in: &mut UndoQueues,
+    tally: &mut Tally,
+) -> Done {
     let command = request(world.store(target.clone())?, &["o-1"]);
     let (before, now) = (world.sagas[0].clone(), world.now);
+    for name in &before.undone {
+        undone_in.entry(name.clone()).or_insert_with(|| before.step(name).undo.clone());
+    }
     let foretold = world.dry_run(&command, true)?.map_err(|refusal| format!("{refusal:?}"))?.remove(0);
     let result = world.migrate(&command)?.map_err(|refusal| format!("{refusal:?}"))?.remove(0);
     match result.outcome() {
@@ -131,7 +143,7 @@ fn migrate(world: &mut World, target: &SagaDefinition, late: &mut Steps, tally: 
         }
         MigrationOutcome::Ended => {
             tally.count("ended");
-            names_its_missed_undos(&before, target, &foretold)
+            names_its_missed_undos(&before, target, undone_in, &foretold)
         }
         MigrationOutcome::Duplicate | MigrationOutcome::NotFound => Err(format!("expected no {result:?}")),
     }
@@ -202,7 +214,12 @@ fn keeps_its_undos(before: &Saga, after: &Saga) -> Done {
 }
 
 /// "The dry run lists each one in which the target would have sent an undo, with that step's output."
-fn names_its_missed_undos(saga: &Saga, target: &SagaDefinition, foretold: &SagaMigration) -> Done {
+fn names_its_missed_undos(
+    saga: &Saga,
+    target: &SagaDefinition,
+    undone_in: &UndoQueues,
+    foretold: &SagaMigration,
+) -> Done {
     for name in saga.all_steps() {
         let was = saga.step(&name);
         let is = target.steps.iter().find(|is| (&is.name, &is.parent) == (&was.name, &was.parent));
@@ -211,7 +228,7 @@ fn names_its_missed_undos(saga: &Saga, target: &SagaDefinition, foretold: &SagaM
             SagaPhase::Compensated => has_effect(saga, &name) || saga.undone.contains(&name),
             SagaPhase::Running | SagaPhase::Compensating | SagaPhase::Completed => saga.unknown.contains(&name),
         };
-        let is_missed = is_to_undo && !is.undo.is_empty() && is.undo != was.undo;
+        let is_missed = is_to_undo && !is.undo.is_empty() && is.undo != *undone_in.get(&name).unwrap_or(&was.undo);
         let listed = foretold.missed_undos.iter().find(|missed| missed.step == name);
         let expected = is_missed.then_some((&is.undo, saga.unknown.contains(&name)));
         // An undo that an operator has given up may be listed too.

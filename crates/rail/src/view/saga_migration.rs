@@ -297,7 +297,7 @@ pub(crate) struct MissedUndoLine {
     output: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     output_base64: Option<String>,
-    /// The other queue to which the saga's own version has sent the undo.
+    /// The other queue to which the saga has sent the undo.
     #[serde(skip_serializing_if = "Option::is_none")]
     sent_to: Option<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]

@@ -88,6 +88,23 @@ fn only_a_retry_that_names_the_cause_vouches_for_unproven_sagas() {
     assert_eq!(states(&server, "order o-1"), "running done live pending");
 }
 
+#[test]
+fn only_a_retry_that_names_the_cause_continues_sagas_whose_steps_have_changed() {
+    let old = Server::start(&[]);
+    old.rail_with(&["saga", "apply", "-"], ORDER).ends(0);
+    rail(&old, "saga start order o-1 x").ends(0);
+    let server = restored_from(&old);
+    server.rail_with(&["saga", "apply", "-"], &ORDER.replace("queue: pay,", "queue: cards,")).ends(0);
+    rail(&server, "saga migrate order --to 2 --all --reason cards").ends(0);
+    shows(&server, "order o-1", &["RESTORED: a migration has changed step pay"]);
+    rail(&server, "saga stuck").ends(0).says("rail saga retry order --all --code RESTORED --cause migrated");
+    rail(&server, "saga retry order --all --code RESTORED --reason lost").ends(0).says("left out as migrated: 1");
+    rail(&server, "saga retry order --all --cause unproven --reason checked").ends(0);
+    assert_eq!(states(&server, "order o-1"), "running stuck stuck pending");
+    rail(&server, "saga retry order --all --cause migrated --reason checked").ends(0);
+    assert_eq!(states(&server, "order o-1"), "running live live pending");
+}
+
 /// The lost cluster had reserved and charged this order, and its resent start begins with the first step again.
 #[test]
 fn a_cancel_by_force_names_the_steps_that_it_would_not_undo() {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use ticketrail_client::Client;
 use ticketrail_poll::{DEADLINE, poll};
 
-use crate::background::Background;
+use crate::background::{Background, path};
 use crate::orders::{blocks, rail, settle, shows, states};
 use crate::server::{Ran, Server};
 
@@ -67,6 +67,75 @@ fn the_page_on_mending_a_saga_is_true() {
         "unknown": false, "output": r#"{"payment_id":"p-1"}"#});
     assert_eq!(report["missed_undos"], json!([missed]));
     server.rail_with(&["saga", "apply", "-"], &files[1]).ends(0);
+}
+
+#[test]
+fn the_script_of_that_page_repays_each_order_with_its_own_output_or_stops() {
+    let server = Server::start(&[]);
+    let write = |name: &str, content: &[u8]| std::fs::write(server.dir.path().join(name), content).expect("written");
+    let outputs: [&[u8]; 4] = [br#"{"id": 12345678901234567891}"#, b"\xff\x00\n", b"-4711", b""];
+    apply(&server, &format!("{PAY}, {SHIP}"));
+    for (number, output) in outputs.iter().enumerate() {
+        start(&server, &format!("o-{number}"));
+        write("paid", output);
+        settle(&server, "pay", &format!("ack --result-file {}", path(&server, "paid").display()));
+        rail(&server, &format!("saga cancel order o-{number} --reason asked")).ends(0);
+    }
+    apply(&server, &format!("{PAY_WITH_UNDO}, {SHIP}"));
+    let missed = migrate(&server, "--to 2 --all --dry-run -o json").ends(0).stdout;
+    write("repay.yaml", blocks("mend-a-saga.md", "yaml")[1].as_bytes());
+    let repay = |missed: &str, ids: &str| {
+        write("missed.json", missed.as_bytes());
+        write("repay.txt", ids.as_bytes());
+        let script = format!("rail() {{ \"$RAIL\" \"$@\"; }}\n{}", blocks("mend-a-saga.md", "bash")[0]);
+        let mut bash = server.command("bash");
+        bash.args(["-c", &script]).env("RAIL", env!("CARGO_BIN_EXE_rail")).current_dir(server.dir.path());
+        Ran::new(&["repay"], bash.output().expect("bash runs"))
+    };
+    repay(&missed.replace("\"with_outputs\": true", "\"with_outputs\": false"), "o-0\n")
+        .ends(1)
+        .says("permission read");
+    repay(&missed, "o-9\no-0\n").ends(1).says("o-9 is not on the list");
+    for _ in 0..2 {
+        repay(&missed, "o-0\r\no-1\r\n\r\no-2\no-3").ends(0);
+    }
+    for (number, output) in outputs.iter().enumerate() {
+        // Only the same input makes a second start a duplicate.
+        write("paid", output);
+        rail(&server, &format!("saga start repay o-{number} --file {}", path(&server, "paid").display())).ends(0);
+        assert_eq!(settle(&server, "payment.repay", "ack")["saga"]["id"], format!("o-{number}"));
+    }
+    assert_eq!(rail(&server, "queue show payment.repay -o json").ends(0).json()["stats"]["ready"], 0);
+}
+
+#[test]
+fn a_dry_run_lists_missed_undos_whatever_version_their_sagas_have() {
+    let server = Server::start(&[]);
+    let steps = |undo| format!("{{name: hold, queue: hold, undo: release}}, {{name: pay, queue: pay{undo}}}, {SHIP}");
+    let cancel_after_payment = |id| {
+        start(&server, id);
+        settle(&server, "hold", "ack");
+        settle(&server, "pay", "ack");
+        rail(&server, &format!("saga cancel order {id} --reason asked")).ends(0);
+    };
+    apply(&server, &steps(", undo: mail"));
+    cancel_after_payment("moved");
+    settle(&server, "mail", "ack");
+    apply(&server, &steps(", undo: refund"));
+    migrate(&server, "--to 2 --all --reason fix").ends(0);
+    apply(&server, &steps(""));
+    cancel_after_payment("newer");
+    let missed = |expected_counts| {
+        let report = migrate(&server, "--to 2 --all --dry-run -o json").json();
+        assert_eq!(counts(&report), expected_counts);
+        let undos = report["missed_undos"].as_array().expect("a list").iter();
+        undos.map(|undo| json!([undo["id"], undo["sent_to"]])).collect::<Value>()
+    };
+    assert_eq!(missed([0, 1, 1, 0, 0]), json!([["moved", "mail"]]));
+    for _ in 0..2 {
+        settle(&server, "release", "ack");
+    }
+    assert_eq!(missed([0, 0, 0, 2, 0]), json!([["moved", "mail"], ["newer", null]]));
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::process::Stdio;
 use ticketrail_poll::{DEADLINE, poll};
 
 use crate::background::{Background, written};
+use crate::orders::{rail, settle, states};
 use crate::server::{Ran, Server};
 
 /// The block of the page that begins with this line.
@@ -47,6 +48,27 @@ fn a_script_does_a_step_and_undoes_it() {
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM).expect("a signal");
     let ran = Ran::new(&["work"], worker.wait_with_output().expect("ended")).ends(0);
     assert!(ran.stderr.contains("gave back: held 3 euros"), "{}", ran.stderr);
+}
+
+#[test]
+fn the_script_runs_an_undo_from_a_migration_without_a_record_of_its_step() {
+    let (server, shop) = (Server::start(&[]), block("saga: shop\n"));
+    server.rail_with(&["saga", "apply", "-"], &shop.replace(", undo: money.void", "")).ends(0);
+    rail(&server, "saga start shop o-1 espresso").ends(0);
+    settle(&server, "money.hold", "ack --result h-1");
+    server.rail_with(&["saga", "apply", "-"], &shop).ends(0);
+    rail(&server, "saga migrate shop --to 2 --all --reason refunds").ends(0);
+    // This step is in doubt, but the script would know of it.
+    rail(&server, "saga start shop o-2 espresso --header ticketrail-new-undo=done").ends(0);
+    settle(&server, "money.hold", "nack");
+    for id in ["o-1", "o-2"] {
+        rail(&server, &format!("saga cancel shop {id} --reason asked")).ends(0);
+    }
+    let worker = Background::rail(&server, &["work", "money.void", "--exec", &block("#!/bin/sh\n")]);
+    let is_undone = |id| states(&server, &format!("shop {id}")).starts_with("compensated undone");
+    poll(DEADLINE, || Ok((is_undone("o-1") && is_undone("o-2")).then_some(()))).expect("both are undone");
+    let said = worker.said();
+    assert!(said.contains("gave back: h-1") && said.matches("gave back:").count() == 1, "{said}");
 }
 
 #[test]

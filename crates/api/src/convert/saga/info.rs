@@ -131,6 +131,7 @@ fn cause_name(cause: HaltCause) -> &'static str {
         HaltCause::Failure => "failure",
         HaltCause::Unproven => "unproven",
         HaltCause::Undone => "undone",
+        HaltCause::Migrated => "migrated",
     }
 }
 

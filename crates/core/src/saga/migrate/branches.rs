@@ -25,8 +25,8 @@ pub(super) struct Branches {
     pub unreadable: Vec<At>,
     /// The steps that are being carried out.
     pub under_way: Vec<At>,
-    /// Whether it must halt, because an earlier cluster may have taken another way than the target will.
-    pub needs_operator: bool,
+    /// The steps for which it must halt, because an earlier cluster may have taken another way than the target will.
+    pub to_confirm: Vec<String>,
 }
 
 /// A step that is still to come, and that the two versions may not both carry out.
@@ -70,8 +70,10 @@ impl Branches {
         if !differences.is_empty() {
             reader.check_decisions(&decided, &differences)?;
         }
-        branches.needs_operator =
-            progress.is_restored && check_restored(reader.saga, versions, progress, &differences)?;
+        if progress.is_restored {
+            branches.to_confirm = check_restored(reader.saga, versions, progress, &differences)?;
+        }
+        reader.check_deadline(progress.begun)?;
         Ok(branches)
     }
 
@@ -99,26 +101,28 @@ impl Branches {
     }
 }
 
-/// Looks at a saga that an earlier cluster may have run further. Returns whether it must halt.
+/// Looks at a saga that an earlier cluster may have run further. Returns the steps for which it must halt.
 fn check_restored(
     saga: &Instance,
     versions: &Versions,
     progress: &Progress,
     differences: &[Difference],
-) -> Result<bool, Stop> {
+) -> Result<Vec<String>, Stop> {
     // The worker of another queue would do the work again.
     let moves =
         |old: &SagaStep, new: &SagaStep| old.queue != new.queue || (!old.undo.is_empty() && old.undo != new.undo);
-    let moved = (versions.changed(moves) & progress.unsettled(saga)).iter().find_map(|step| saga.definition.step(step));
+    let moved = versions.changed(moves) & progress.unsettled(saga);
+    let mut moved = moved.iter().filter_map(|step| saga.definition.step(step));
     if saga.can_still_prove() {
-        return Ok(moved.is_some() || !differences.is_empty());
+        let differing = differences.iter().map(|difference| &difference.name);
+        return Ok(moved.map(|step| &step.name).chain(differing).cloned().collect());
     }
     // An added step replaces nothing that may have run.
     let decided = differences.iter().find(|difference| !difference.is_added);
-    let (name, change) = match (moved, decided) {
+    let (name, change) = match (moved.next(), decided) {
         (Some(step), _) => (&step.name, "sends it to another queue"),
         (None, Some(difference)) => (&difference.name, "may decide it otherwise"),
-        (None, None) => return Ok(false),
+        (None, None) => return Ok(Vec::new()),
     };
     let text = format!(
         "the saga may have gone past step {name} before the restore, and the target {change}; let the saga end in its version, or \

@@ -3,8 +3,7 @@
 use super::Versions;
 use super::progress::Progress;
 use super::result::MigrationCause::{
-    EventsUnbound, KindChanged, ListChanged, NowRequired, OrderChanged, PastDeadline, PivotMoved, Restored,
-    StepRemoved, UndoRemoved,
+    EventsUnbound, KindChanged, ListChanged, NowRequired, OrderChanged, PivotMoved, Restored, StepRemoved, UndoRemoved,
 };
 use super::result::{MigrationCause, Stop};
 use crate::query::SagaPhase;
@@ -52,32 +51,6 @@ pub(super) fn steps(saga: &Instance, versions: &Versions, progress: &Progress) -
         return Err(Restored.at(name, text));
     }
     Ok(())
-}
-
-/// Refuses a saga that the target's pauses would certainly keep until its deadline, which a migration does not move.
-pub(super) fn deadline(txn: &Txn<'_>, saga: &Instance, versions: &Versions, progress: &Progress) -> Result<(), Stop> {
-    let Versions { source, target, numbers } = versions;
-    let (old_ms, new_ms) = (pauses_ms(source, progress.begun), pauses_ms(target, numbers.steps(progress.begun)));
-    let deadline_ms = saga.record.deadline_ms;
-    if deadline_ms == 0 || new_ms <= old_ms || txn.header.cluster_ms.saturating_add(new_ms) < deadline_ms {
-        return Ok(());
-    }
-    let text = "the pauses of the target last beyond the saga's own deadline, which would cancel it; let the saga end in its version";
-    Err(PastDeadline.at("", text))
-}
-
-/// The longest chain of pauses that are certain to come before the deadline ends.
-fn pauses_ms(plan: &Plan, begun: Steps) -> u64 {
-    let mut steps = Vec::from_iter(plan.graph.all.without(begun | plan.graph.after_pivot()).iter());
-    // A step has more steps before it than any of those has.
-    steps.sort_by_key(|step| plan.graph.before(*step).len());
-    let mut ends: Vec<(u32, u64)> = Vec::new();
-    for step in steps {
-        let start = ends.iter().filter(|(other, _)| plan.graph.before(step).has(*other)).map(|(_, end)| *end).max();
-        let wait = plan.definition.step(step).filter(|step| step.when.is_empty()).map_or(0, |step| step.wait_ms);
-        ends.push((step, start.unwrap_or(0).saturating_add(wait)));
-    }
-    ends.into_iter().map(|(_, end)| end).max().unwrap_or(0)
 }
 
 fn conflict<'a>(saga: &'a Instance, versions: &Versions, progress: &Progress, step: u32) -> Option<Conflict<'a>> {

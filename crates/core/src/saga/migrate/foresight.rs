@@ -203,7 +203,7 @@ impl Reader<'_, '_> {
     }
 
     /// Whether all of this is final.
-    fn knows(&self, reads: &[Read], item: Option<Item>) -> Result<bool, Fault> {
+    pub(super) fn knows(&self, reads: &[Read], item: Option<Item>) -> Result<bool, Fault> {
         for read in reads {
             let name = match read {
                 Read::Text(Root::Input) => continue,

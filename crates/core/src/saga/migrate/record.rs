@@ -5,12 +5,16 @@ use super::branches::Branches;
 use super::foresight::reads_otherwise;
 use super::progress::Progress;
 use super::renumber::Numbers;
-use super::undos;
+use super::{missed, undos};
 use crate::saga::at::{At, Item};
 use crate::saga::definition::SagaStep;
 use crate::saga::instance::{Instance, SagaRecord, add};
+use crate::saga::items::{has_bit, set_bit};
 use crate::saga::outcome::Effect;
 use crate::saga::steps::Steps;
+
+/// How many changed steps the text of a halt names.
+const NAMED_STEPS: usize = 4;
 
 /// What a saga must know of the versions that it has left. An inner step in a set stands for all items.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -27,6 +31,28 @@ pub(crate) struct MigrationRecord {
     /// The steps that were under way when their condition changed. A restore or a halt makes them start again, but not ask again.
     #[prost(message, repeated, tag = "4")]
     wanted: Vec<WantedStep>,
+    /// The names of the changed steps that an earlier cluster may have run. The saga is halted until an operator confirms them.
+    #[prost(string, repeated, tag = "5")]
+    unconfirmed: Vec<String>,
+    /// The undos that had ended when their step got another undo.
+    #[prost(message, repeated, tag = "6")]
+    former_undos: Vec<FormerUndo>,
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+struct FormerUndo {
+    #[prost(uint32, tag = "1")]
+    step: u32,
+    /// Empty: the step had no undo, and was given up.
+    #[prost(string, tag = "2")]
+    queue: String,
+    /// A bit for each item. An outer step has the first.
+    #[prost(bytes = "vec", tag = "3")]
+    items: Vec<u8>,
+}
+
+fn bit_of(at: At) -> u32 {
+    at.item.map_or(0, |item| item.index)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -46,14 +72,34 @@ impl From<At> for WantedStep {
 impl MigrationRecord {
     /// The same in another version.
     pub(super) fn renumbered(self, numbers: &Numbers) -> Self {
-        let Self { oldest_version, new_undos, attempted_elsewhere, wanted } = self;
+        let Self { oldest_version, new_undos, attempted_elsewhere, wanted, unconfirmed, former_undos } = self;
         let wanted = wanted.into_iter().filter_map(|WantedStep { step, item }| numbers.at(At { step, item }));
+        let former_undos =
+            former_undos.into_iter().filter_map(|undo| Some(FormerUndo { step: numbers.step(undo.step)?, ..undo }));
         Self {
             oldest_version,
             new_undos: numbers.set(new_undos),
             attempted_elsewhere: numbers.set(attempted_elsewhere),
             wanted: wanted.map(WantedStep::from).collect(),
+            unconfirmed,
+            former_undos: former_undos.collect(),
         }
+    }
+
+    fn former_undo(&self, at: At) -> Option<&FormerUndo> {
+        self.former_undos.iter().find(|undo| undo.step == at.step && has_bit(&undo.items, bit_of(at)))
+    }
+
+    /// Keeps the queue in which an undo has ended, unless an earlier migration has.
+    fn keep_former_undo(&mut self, at: At, queue: &str) {
+        if self.former_undo(at).is_some() {
+            return;
+        }
+        let is_same = |undo: &FormerUndo| undo.step == at.step && undo.queue == queue;
+        if !self.former_undos.iter().any(is_same) {
+            self.former_undos.push(FormerUndo { step: at.step, queue: queue.to_owned(), items: Vec::new() });
+        }
+        self.former_undos.iter_mut().filter(|undo| is_same(undo)).for_each(|undo| set_bit(&mut undo.items, bit_of(at)));
     }
 }
 
@@ -68,6 +114,38 @@ impl SagaRecord {
         self.migration.as_ref().is_some_and(|migration| Steps(migration.new_undos).has(step))
     }
 
+    /// Whether the worker of a step's present queue cannot vouch for its earlier attempts.
+    pub(super) fn was_attempted_elsewhere(&self, step: u32) -> bool {
+        self.migration.as_ref().is_some_and(|migration| Steps(migration.attempted_elsewhere).has(step))
+    }
+
+    /// The steps with an undo that has ended in an earlier version.
+    pub(super) fn steps_with_former_undos(&self) -> Steps {
+        self.migration.iter().flat_map(|migration| &migration.former_undos).map(|undo| undo.step).collect()
+    }
+
+    /// The queue of such an undo.
+    pub(super) fn former_undo(&self, at: At) -> Option<&str> {
+        Some(&self.migration.as_ref()?.former_undo(at)?.queue)
+    }
+
+    /// The changed steps that an operator has yet to confirm, for people. `None`: there are none.
+    pub(crate) fn unconfirmed_changes(&self) -> Option<String> {
+        let names = &self.migration.as_ref()?.unconfirmed;
+        let first = names.iter().take(NAMED_STEPS).map(String::as_str).collect::<Vec<_>>().join(", ");
+        match names.len() {
+            0 => None,
+            1 => Some(format!("step {first}")),
+            2..=NAMED_STEPS => Some(format!("steps {first}")),
+            _ => Some(format!("steps {first} and others")),
+        }
+    }
+
+    /// An operator has confirmed them.
+    pub(crate) fn confirm_changes(&mut self) {
+        self.migration.iter_mut().for_each(|migration| migration.unconfirmed.clear());
+    }
+
     /// Whether an earlier version has decided to carry out a step.
     pub(crate) fn is_still_wanted(&self, at: At) -> bool {
         self.migration.as_ref().is_some_and(|migration| migration.wanted.contains(&at.into()))
@@ -75,7 +153,7 @@ impl SagaRecord {
 
     /// What is known of a step for which its worker has reported `effect`.
     pub(crate) fn effect_of_all_attempts(&self, at: At, effect: Effect) -> Effect {
-        let is_shared = self.migration.as_ref().is_some_and(|known| Steps(known.attempted_elsewhere).has(at.step));
+        let is_shared = self.was_attempted_elsewhere(at.step);
         if effect == Effect::NoneAtAll && is_shared { Effect::Rejected { was_attempted: true } } else { effect }
     }
 }
@@ -90,9 +168,23 @@ pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progre
     let unfinished = progress.attempted.without(progress.in_any_item(|marks| marks.done))
         | branches.under_way.iter().map(|at| at.step).filter(|step| progress.attempted.has(*step)).collect();
 
+    let (outer, has_other_undo) = (saga.record.marks(), changed(|old, new| old.undo != new.undo));
     let record = saga.record.migration.get_or_insert_default();
+    for (item, marks) in
+        [(None, outer)].into_iter().chain(progress.items.iter().map(|(item, marks)| (Some(*item), *marks)))
+    {
+        for step in (missed::ended_undos(outer, item, marks) & has_other_undo).iter() {
+            let queue = versions.source.definition.step(step).map(|step| step.undo.as_str()).unwrap_or_default();
+            record.keep_former_undo(At { step, item }, queue);
+        }
+    }
+    for name in &branches.to_confirm {
+        if !record.unconfirmed.contains(name) && record.unconfirmed.len() <= NAMED_STEPS {
+            record.unconfirmed.push(name.clone());
+        }
+    }
     (record.oldest_version, record.wanted) = (oldest_version, wanted);
-    add(&mut record.new_undos, changed(|old, new| old.undo != new.undo) & progress.attempted);
+    add(&mut record.new_undos, has_other_undo & progress.attempted);
     let moved = changed(|old, new| old.queue != new.queue);
     add(&mut record.attempted_elsewhere, moved & if progress.is_restored { progress.attempted } else { unfinished });
     for open in saga.record.open.iter_mut().filter(|open| branches.unreadable.contains(&open.at())) {
@@ -101,15 +193,19 @@ pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progre
     }
 }
 
-/// Notes the steps of a restored saga that are new, or come before more steps now. The earlier cluster may have gone on without them,
-/// so their failure proves nothing. The saga has been renumbered.
-pub(super) fn distrust_new_steps(saga: &mut Instance, Versions { source, target, numbers }: &Versions) {
+/// Notes the steps of a restored saga without which the earlier cluster may have gone on, so that their failure proves nothing: those
+/// that are new or come before more steps now, and all if the target may take another way. The saga has been renumbered.
+pub(super) fn distrust_steps(
+    saga: &mut Instance,
+    Versions { source, target, numbers }: &Versions,
+    branches: &Branches,
+) {
     let keeps_place = |step: u32| {
         let behind = numbers.step(step).map_or(Steps::NONE, |number| target.graph.behind(number));
         (behind & numbers.steps(source.graph.all.without(source.graph.behind(step)))).is_empty()
     };
     let kept = Steps::first(source.definition.steps.len())
-        .filter(|step| keeps_place(source.graph.each_of(step).unwrap_or(step)));
+        .filter(|step| branches.to_confirm.is_empty() && keeps_place(source.graph.each_of(step).unwrap_or(step)));
     let new = Steps::first(target.definition.steps.len()).without(numbers.steps(kept));
     add(&mut saga.record.migration.get_or_insert_default().attempted_elsewhere, new);
 }

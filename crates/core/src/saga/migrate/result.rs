@@ -53,7 +53,8 @@ pub struct SagaMigration {
     /// Whether it has moved, and is halted.
     #[prost(bool, tag = "10")]
     pub halted: bool,
-    /// The undos that the target would have sent, and that the saga will not. For one that has ended, only a dry run has them.
+    /// The undos that the target would have sent, and that the saga will not. For one that has ended or has that version,
+    /// only a dry run has them.
     #[prost(message, repeated, tag = "11")]
     pub missed_undos: Vec<MissedUndo>,
     /// How many more of those there are.
@@ -82,7 +83,7 @@ pub struct MissedUndo {
     /// Its output, if payloads were asked for.
     #[prost(bytes = "bytes", tag = "4")]
     pub output: Bytes,
-    /// The other queue to which the saga's own version has sent the undo; empty: it had none.
+    /// The other queue to which the saga has sent the undo; empty: it had none.
     #[prost(string, tag = "5")]
     pub sent_to: String,
     /// Whether an operator has given that undo up.

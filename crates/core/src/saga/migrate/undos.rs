@@ -66,7 +66,11 @@ pub(super) fn check(saga: &Instance, versions: &Versions, progress: &Progress) -
 
 /// Refuses to move an undo to workers that cannot know what has happened.
 fn check_moved(saga: &Instance, versions: &Versions, progress: &Progress) -> Result<(), Stop> {
-    let replaced = versions.changed(|old, new| old.queue != new.queue && old.undo != new.undo && !new.undo.is_empty());
+    let queues = versions.changed(|old, new| old.queue != new.queue && !new.undo.is_empty());
+    let undos = versions.changed(|old, new| old.undo != new.undo && !new.undo.is_empty());
+    // Two migrations may change one each.
+    let replaced = queues.filter(|step| undos.has(step) || saga.record.has_new_undo(step))
+        | undos.filter(|step| saga.record.was_attempted_elsewhere(step));
     // After a restore, such a saga halts for an operator.
     if let Some(step) = (replaced & progress.unanswered).iter().find(|_| !progress.is_restored) {
         let name = &saga.step(step)?.name;

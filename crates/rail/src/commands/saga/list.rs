@@ -284,6 +284,10 @@ fn suggest_decision(client: &Client, first: &StuckLine) {
             "`{}` continues all with this cause, and vouches that none of their steps was undone",
             all("saga retry", "--all --code RESTORED --cause unproven --reason WHY")
         ),
+        "migrated" => format!(
+            "`{}` continues all with this cause, and vouches that the lost cluster has done none of the work that their changed steps do",
+            all("saga retry", "--all --code RESTORED --cause migrated --reason WHY")
+        ),
         _ => format!(
             "`{}` and `{}` decide all of that definition, but unproven ones continue only with --cause unproven",
             all("saga retry", "--all --code RESTORED --reason WHY"),

@@ -112,12 +112,7 @@ impl Migrate {
             let (id, more) = (&saga.id, saga.missed_undos_omitted);
             output::say(format!("{id} has missed {more} more undos than are listed; `{show}` shows its items"));
         }
-        if !card.missed_undos.is_empty() && !self.dry_run {
-            let show = command("saga show", &["ID"], "--payloads");
-            output::say(format!(
-                "keep this list of missed undos, which no later run repeats; `{show}` has the outputs"
-            ));
-        } else if !card.missed_undos.is_empty() && !card.with_outputs {
+        if self.dry_run && !card.missed_undos.is_empty() && !card.with_outputs {
             output::say("the outputs of the steps are left out: they need the permission `read`");
         }
         if card.has_leased() {
@@ -140,7 +135,7 @@ impl Migrate {
         }
         if self.dry_run {
             output::say("this was a dry run: nothing was changed");
-        } else if self.ids.is_empty() || card.ended > 0 {
+        } else if self.ids.is_empty() || card.ended > 0 || !card.missed_undos.is_empty() {
             let rehearse = command("saga migrate", &[], &format!("--to {} --all --dry-run", self.to));
             output::say(format!("sagas that have ended do not move; `{rehearse}` lists those that missed an undo"));
         }

@@ -30,6 +30,7 @@ enum Cause {
     Failure,
     Unproven,
     Undone,
+    Migrated,
 }
 
 impl Cause {
@@ -40,6 +41,7 @@ impl Cause {
             Cause::Failure => "failure",
             Cause::Unproven => "unproven",
             Cause::Undone => "undone",
+            Cause::Migrated => "migrated",
         }
     }
 }
@@ -61,8 +63,13 @@ impl Selection {
         let advice = [
             (Cause::Undone, "the lost cluster has begun to undo them, so cancel them with --force"),
             (Cause::Unproven, "make sure that none of their steps was undone, then retry them with --cause unproven"),
+            (
+                Cause::Migrated,
+                "make sure that their changed steps repeat no work, then retry them with --cause migrated",
+            ),
         ];
-        for (cause, advice) in advice.into_iter().filter(|_| self.cause != Some(Cause::Unproven)) {
+        let is_vouched_for = |cause: Cause| cause != Cause::Undone && self.cause == Some(cause);
+        for (cause, advice) in advice.into_iter().filter(|(cause, _)| !is_vouched_for(*cause)) {
             let count = selected.extract_if(.., |saga| saga.halted_by.as_deref() == Some(cause.as_str())).count();
             if count > 0 {
                 output::say(format!("sagas left out as {}: {count}; {advice}", cause.as_str()));

@@ -57,6 +57,38 @@ fn a_pause_that_would_outlast_the_deadline_is_refused() -> Done {
 }
 
 #[test]
+fn every_wait_counts_against_the_deadline_as_far_as_it_is_known() -> Done {
+    let pause = |name, wait_ms| SagaStep { wait_ms, ..step(name, "", "") };
+    let until = |path: &str| SagaStep { wait_until: path.into(), ..step("new", "", "") };
+    let (deadline_ms, day_ms) = (definition(Vec::new()).deadline_ms, 86_400_000);
+    let order = |first_ms, added| [vec![pause("first", first_ms), plain("quote")], added, vec![pivot()]].concat();
+    let input = r#"{"slow": true, "past": "1970-01-01T00:00:00Z", "later": "1970-01-03T00:00:00Z"}"#;
+    // Whether it is refused if the target has the same deadline, and if it has a longer one.
+    for (added, expected) in [
+        (pause("new", deadline_ms / 4), [false, false]),
+        (pause("new", deadline_ms / 2), [true, true]),
+        (when("input.slow", pause("new", deadline_ms / 2)), [true, true]),
+        (when("not input.slow", pause("new", deadline_ms / 2)), [false, false]),
+        (when("steps.quote.output.slow", pause("new", deadline_ms / 2)), [false, true]),
+        (until("input.past"), [false, false]),
+        (until("input.later"), [true, true]),
+        (until("steps.quote.output.at"), [false, true]),
+        (signal("new"), [false, true]),
+        (SagaStep { window_ms: deadline_ms / 4, ..signal("new") }, [false, false]),
+    ] {
+        for (target_ms, is_refused) in [deadline_ms, 7 * day_ms].into_iter().zip(expected) {
+            let mut world = started(order(deadline_ms / 2, Vec::new()), input)?;
+            // The target shortens the running pause, which keeps its end.
+            let target = SagaDefinition { deadline_ms: target_ms, ..definition(order(1_000, vec![added.clone()])) };
+            let result = migrate(&mut world, target)?;
+            let cause = is_refused.then_some(MigrationCause::PastDeadline.into());
+            assert_eq!(result.cause, cause, "{target_ms} ms, {added:?}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
 fn a_step_for_every_saga_is_another_branch_only_of_one_that_is_switched_off() -> Done {
     let mut world = paid(vec![when("input.total > 10", pay()), signal("approve")])?;
     let order = |condition| vec![when(condition, pay()), signal("approve"), plain("invoice")];

@@ -65,6 +65,13 @@ fn an_attempted_step_cannot_change_both_its_queue_and_its_undo() -> Done {
     answer(&mut world, PAY, &unavailable())?;
     stays(&mut world, target(), MigrationCause::Attempted, "pay")?;
 
+    for first in [in_queue("cards", pay()), undone_in("refunds", pay())] {
+        let mut world = started(vec![pay(), ship()], ORDER)?;
+        answer(&mut world, PAY, &unavailable())?;
+        moves(&mut world, vec![first, ship()])?;
+        stays(&mut world, target(), MigrationCause::Attempted, "pay")?;
+    }
+
     let mut world = started(vec![pay(), ship()], ORDER)?;
     assert_eq!(moves(&mut world, target())?.moved_steps, ["pay"]);
     Ok(())
@@ -102,5 +109,32 @@ fn a_marked_saga_may_have_missed_the_undo_of_a_step_that_it_has_not_reached() ->
     let mut world = restored(vec![signal("approve"), without_undo(pay()), ship()])?;
     force(&mut world)?;
     assert_eq!(missed(&mut world, vec![signal("approve"), pay(), ship()])?, ["pay true  false"]);
+    Ok(())
+}
+
+#[test]
+fn a_saga_that_has_moved_still_knows_where_each_undo_has_gone() -> Done {
+    let order = |undo| [each("lines", "input", vec![undone_in(undo, reserve())]), vec![signal("approve")]].concat();
+    let mut world = started(order("first"), "[0, 0, 0]")?;
+    for _ in 0..3 {
+        do_one(&mut world, RESERVE)?;
+    }
+    cancel(&mut world)?;
+    do_one(&mut world, "first")?;
+    moves(&mut world, renumbered(order("second")))?;
+    do_one(&mut world, "second")?;
+    moves(&mut world, order("third"))?;
+    let queues = |world: &mut World, undo| -> Result<Vec<String>, String> {
+        let mut queues = Vec::from_iter(
+            missed(world, order(undo))?.iter().filter_map(|undo| undo.split(' ').nth(2)).map(String::from),
+        );
+        queues.sort();
+        Ok(queues)
+    };
+    assert_eq!(queues(&mut world, "third")?, ["first", "second"]);
+    do_one(&mut world, "third")?;
+    shows(&world, Compensated, "CANCELLED", &[]);
+    assert_eq!(queues(&mut world, "third")?, ["first", "second"]);
+    assert_eq!(queues(&mut world, "first")?, ["second", "third"]);
     Ok(())
 }

@@ -23,7 +23,7 @@ fn a_halted_saga_stays_marked_and_halted_and_goes_on_in_its_new_queue() -> Done 
     is_halted(&world, "ship", HaltCause::Cancelled)?;
     retry(&mut world, "ship")?;
     // The earlier cluster may have shipped it from the old queue.
-    is_halted(&world, "ship", HaltCause::Unproven)?;
+    is_halted(&world, "ship", HaltCause::Migrated)?;
     retry(&mut world, "ship")?;
     assert!(info(&world)?.marked);
     answer(&mut world, "freight", &acked(""))?;
@@ -68,7 +68,7 @@ fn a_marked_saga_that_gains_a_step_or_a_condition_halts() -> Done {
         let mut world = restored(vec![pay(), signal("approve"), plain("pack"), ship()])?;
         inbox(&mut world, VOID, &acked(""))?;
         assert!(moves(&mut world, [vec![pay(), signal("approve")], next, vec![ship()]].concat())?.halted);
-        is_halted(&world, "approve", HaltCause::Unproven)?;
+        is_halted(&world, "approve", HaltCause::Migrated)?;
         retry(&mut world, "approve")?;
         shows(&world, Running, "", &[("approve", Live)]);
     }
@@ -97,5 +97,48 @@ fn an_open_check_is_sent_again_and_still_holds_the_saga() -> Done {
     assert_eq!(inbox(&mut world, "refunds", &acked(""))?, ["pay?"]);
     answer(&mut world, "ship", &acked(""))?;
     shows(&world, Completed, "SHIPPED", &[]);
+    Ok(())
+}
+
+#[test]
+fn a_halt_for_a_migration_names_its_steps_and_vouches_for_no_other_doubt() -> Done {
+    let mut world = restored(vec![pay(), plain("pack"), ship()])?;
+    inbox(&mut world, VOID, &Verdict::Reject(failure("NO_RECORD")))?;
+    moves(&mut world, vec![pay(), plain("pack"), in_queue("freight", ship())])?;
+    is_halted(&world, "pack", HaltCause::Unproven)?;
+    retry(&mut world, "pack")?;
+    is_halted(&world, "pack", HaltCause::Migrated)?;
+    moves(&mut world, vec![pay(), in_queue("parcels", plain("pack")), in_queue("freight", ship())])?;
+    let text = info(&world)?.events.pop().map(|event| event.text).unwrap_or_default();
+    assert!(text.starts_with("a migration has changed steps ship, pack,"), "{text}");
+    is_empty(&world, "parcels");
+    retry(&mut world, "pack")?;
+    inbox(&mut world, "parcels", &acked(""))?;
+    // The lost cluster has shipped it.
+    complete(&mut world, "ship", done(""))?;
+    is_empty(&world, "freight");
+    shows(&world, Completed, "SHIPPED", &[]);
+    Ok(())
+}
+
+#[test]
+fn a_step_that_the_lost_cluster_may_have_passed_by_proves_nothing() -> Done {
+    let behind_fraud = || when("steps.fraud.done", plain("review"));
+    for (fraud, fails) in [
+        (when("input.total > 1000", plain("fraud")), "fraud"),
+        (signal("fraud"), "fraud"),
+        (when("input.total > 1000", plain("fraud")), "review"),
+    ] {
+        let mut world = restored(vec![pay(), plain("pack"), fraud, behind_fraud(), ship()])?;
+        inbox(&mut world, VOID, &acked(""))?;
+        moves(&mut world, vec![pay(), plain("pack"), plain("fraud"), behind_fraud(), ship()])?;
+        retry(&mut world, "pack")?;
+        for step in ["pack", "fraud"].into_iter().take_while(|step| *step != fails) {
+            inbox(&mut world, step, &acked(""))?;
+        }
+        inbox(&mut world, fails, &Verdict::NoEffect(failure("NO")))?;
+        is_halted(&world, fails, HaltCause::Failure)?;
+        is_empty(&world, VOID);
+    }
     Ok(())
 }

@@ -26,7 +26,7 @@ pub(super) struct Mover<'a> {
     results: BTreeMap<Key, MigrationLine>,
     /// The sagas whose last result is `leased`.
     leased: BTreeSet<Key>,
-    /// How many unfinished sagas had the target version at the first look.
+    /// How many unfinished sagas had the target version at the first look, and have no result.
     at_target: usize,
     /// Whether a dry run asks for outputs. It does until it is denied them.
     with_outputs: bool,
@@ -108,7 +108,7 @@ impl<'a> Mover<'a> {
                 listed += page.sagas.len();
                 self.progress.count("listing", listed);
                 for saga in page.sagas.iter().filter(|saga| filter.from.is_none_or(|from| from == saga.version)) {
-                    at_target += usize::from(saga.version == *to && !saga.is_finished());
+                    at_target += usize::from(saga.version == *to && !dry_run);
                     found.extend(self.select(saga));
                 }
                 next = page.next;
@@ -121,15 +121,17 @@ impl<'a> Mover<'a> {
     fn select(&mut self, saga: &SagaInfo) -> Option<Key> {
         let key = (saga.shadow, saga.key.id.clone());
         // A shadow has had no effect, so it has missed no undo.
-        if saga.version == self.args.to || (saga.shadow && saga.is_finished()) || self.results.contains_key(&key) {
+        if (saga.shadow && saga.is_finished()) || self.results.contains_key(&key) {
             return None;
         }
-        if saga.version < self.args.to || self.args.filter.from.is_some() {
+        // It may have missed an undo before it moved.
+        if saga.version == self.args.to {
+            return self.args.dry_run.then_some(key);
+        }
+        if saga.version < self.args.to || self.args.filter.from.is_some() || saga.is_finished() {
             return Some(key);
         }
-        if !saga.is_finished() {
-            self.results.insert(key, MigrationLine::newer(saga));
-        }
+        self.results.insert(key, MigrationLine::newer(saga));
         None
     }
 
@@ -185,6 +187,15 @@ impl<'a> Mover<'a> {
             self.leased.insert(key.clone());
         } else {
             self.leased.remove(&key);
+        }
+        if result.outcome == MigrationOutcome::Duplicate && self.args.dry_run && self.args.ids.is_empty() {
+            if result.missed_undos.is_empty() && result.missed_undos_omitted == 0 {
+                self.at_target += usize::from(!result.phase.is_final());
+                return;
+            }
+            if result.phase.is_final() {
+                result.outcome = MigrationOutcome::Ended;
+            }
         }
         // It was listed, so it has ended and was forgotten since.
         if result.outcome == MigrationOutcome::NotFound && self.args.ids.is_empty() {
