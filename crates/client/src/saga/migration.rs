@@ -149,6 +149,9 @@ pub struct SagaMigration {
     pub started_undos: Vec<String>,
     /// The steps whose waiting message, or that of their undo, has moved to another queue.
     pub moved_steps: Vec<String>,
+    /// The steps, or their undos, that have another queue now, and that a worker of the old queue may have done. An undo, or a required
+    /// step from the pivot on, is stuck with the code `MOVED`. Any other step runs again under the same idempotency key.
+    pub attempted_steps: Vec<String>,
     /// Whether a restore has marked the saga, and it is [halted](super::SagaDetails::halted_by) afterwards.
     pub halted: bool,
     /// The undos that the target version would have sent, and that the saga will not. For one that has ended or has that version,
@@ -171,6 +174,7 @@ impl SagaMigration {
             started_steps: result.started_steps,
             started_undos: result.started_undos,
             moved_steps: result.moved_steps,
+            attempted_steps: result.attempted_steps,
             halted: result.halted,
             missed_undos: result.missed_undos.into_iter().map(MissedUndo::from_wire).collect(),
             missed_undos_omitted: result.missed_undos_omitted,

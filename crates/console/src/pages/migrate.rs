@@ -274,6 +274,11 @@ impl Migrating {
             }
             div.outcome { (self.outcome()) }
             @if walk.is_finished {
+                @if !matches!(self.scope, Scope::One { .. }) {
+                    @let options = format!("--to {to} --all --dry-run");
+                    @let rehearse = rail::command(&self.look, "saga migrate", &[&self.definition], &options);
+                    p { "Sagas that have ended do not move. " code { (rehearse) } " lists those that missed an undo." }
+                }
                 div.buttons { @if left > 0 { a.button href=(self.url()) { "Check again" } } (self.back()) }
             } @else { (self.form(&self.carried, said, "Continue")) }
         };

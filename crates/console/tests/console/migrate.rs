@@ -160,7 +160,10 @@ async fn many_sagas_move_in_parts_and_an_abandoned_migration_is_started_again() 
 
     let (_, again) = site.get(ALL).await;
     says(&again, &["<strong>141 sagas</strong> would move"]);
-    says(&part(&again, 1_000).await, &[FINISHED, "<strong>141 sagas</strong> moved"]);
+    says(
+        &part(&again, 1_000).await,
+        &[FINISHED, "<strong>141 sagas</strong> moved", "--all --dry-run</code> lists those that missed an undo"],
+    );
     let all = site.client.saga("order").list().page_size(1_000).await.expect("listed").sagas;
     assert_eq!(all.iter().map(|saga| saga.version).collect::<Vec<_>>(), [2; 251]);
 }

@@ -220,7 +220,9 @@ impl Instance {
             }
         }
         if !self.has_begun_pivot() {
-            let full_deadline_ms = self.record.restored.map_or(0, |restored| restored.full_deadline_ms);
+            // A migration may have given it a definition with a longer one since it was marked.
+            let marked_ms = self.record.restored.map_or(0, |restored| restored.full_deadline_ms);
+            let full_deadline_ms = marked_ms.max(self.definition.deadline_ms);
             self.record.deadline_ms = txn.header.cluster_ms.saturating_add(full_deadline_ms);
             clock::set_deadline(txn, self);
         }

@@ -2,8 +2,9 @@
 //!
 //! A saga moves only if that version could have reached its state by itself. All checks come first and only read: [`check`] looks at
 //! the steps that have begun, and [`branches`] at the conditions. Then [`renumber`] and [`rows`] change the numbers of its steps, and
-//! [`follow`] and [`undos`] do what the target would have done by now.
+//! [`attempted`], [`follow`] and [`undos`] do what the target would have done by now.
 
+mod attempted;
 mod branches;
 mod check;
 mod deadline;
@@ -220,8 +221,9 @@ impl Move {
         saga.index_all(txn)?;
 
         let before = follow::Before::of(&saga);
-        let moved = follow::messages(txn, &mut saga, &versions.source.definition)?;
         follow::reviews(txn, &mut saga, &versions.source.definition)?;
+        let attempted = attempted::stick(txn, &mut saga, &versions.source.definition)?;
+        let moved = follow::messages(txn, &mut saga, &versions.source.definition)?;
         follow::windows(txn, &mut saga, &versions)?;
         undos::add(txn, &mut saga, &versions, &progress)?;
         follow::optional_steps(txn, &mut saga, &versions, &branches)?;
@@ -234,7 +236,7 @@ impl Move {
         saga.end_deferrals(txn, None)?;
         saga.advance(txn)?;
 
-        let result = before.report(&saga, moved);
+        let result = before.report(&saga, moved, attempted);
         saga.save(txn)?;
         Ok(result.with(MigrationOutcome::Migrated))
     }

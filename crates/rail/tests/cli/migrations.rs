@@ -106,6 +106,33 @@ fn the_script_of_that_page_repays_each_order_with_its_own_output_or_stops() {
         assert_eq!(settle(&server, "payment.repay", "ack")["saga"]["id"], format!("o-{number}"));
     }
     assert_eq!(rail(&server, "queue show payment.repay -o json").ends(0).json()["stats"]["ready"], 0);
+    rail(&server, "saga start repay declined {}").ends(0);
+    settle(&server, "payment.repay", "nack --permanent");
+    assert!(rail(&server, "saga stuck repay").ends(0).stdout.contains("repay declined"));
+}
+
+#[test]
+fn an_undo_that_the_old_worker_may_have_done_is_retried_only_by_its_code() {
+    let server = Server::start(&[]);
+    apply(&server, &format!("{PAY_WITH_UNDO}, {SHIP}"));
+    start(&server, "o-1");
+    settle(&server, "pay", "ack");
+    rail(&server, "saga cancel order o-1 --reason asked").ends(0);
+    settle(&server, "refund", "nack");
+    apply(&server, &format!("{}, {SHIP}", PAY_WITH_UNDO.replace("refund", "repay")));
+    let rehearsed = migrate(&server, "--to 2 --all --dry-run").ends(0);
+    assert!(rehearsed.stdout.contains("may be done already  pay, in 1 saga"), "{}", rehearsed.stdout);
+    rehearsed.says("gets stuck as MOVED");
+    assert_eq!(
+        migrate(&server, "--to 2 --all --reason fix -o json").ends(0).json()["attempted_steps"],
+        json!({"pay": 1})
+    );
+
+    rail(&server, "saga stuck order").ends(0).says("--all --code MOVED --reason WHY");
+    rail(&server, "saga retry order --all --reason fixed").ends(0).says("steps left out as MOVED: 1");
+    assert!(states(&server, "order o-1").starts_with("compensating stuck"));
+    rail(&server, "saga retry order --all --code MOVED --reason checked").ends(0);
+    assert_eq!(settle(&server, "repay", "ack")["saga"]["id"], "o-1");
 }
 
 #[test]

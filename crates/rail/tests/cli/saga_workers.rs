@@ -72,6 +72,21 @@ fn the_script_runs_an_undo_from_a_migration_without_a_record_of_its_step() {
 }
 
 #[test]
+fn the_script_rejects_such_an_undo_if_its_step_is_in_doubt() {
+    let (server, shop) = (Server::start(&[]), block("saga: shop\n"));
+    server.rail_with(&["saga", "apply", "-"], &shop.replace("money.void", "money.viod")).ends(0);
+    rail(&server, "saga start shop o-1 espresso").ends(0);
+    settle(&server, "money.hold", "nack");
+    rail(&server, "saga cancel shop o-1 --reason asked").ends(0);
+    server.rail_with(&["saga", "apply", "-"], &shop).ends(0);
+    rail(&server, "saga migrate shop --to 2 --all --reason typo").ends(0);
+    let worker = Background::rail(&server, &["work", "money.void", "--exec", &block("#!/bin/sh\n")]);
+    let is_stuck = || states(&server, "shop o-1").starts_with("compensating stuck");
+    poll(DEADLINE, || Ok(is_stuck().then_some(()))).expect("the undo is stuck");
+    assert!(!worker.said().contains("gave back:"), "{}", worker.said());
+}
+
+#[test]
 fn later_steps_come_first_only_on_request() {
     let work: &[&str] = &["work", "money.hold", "parcel.send", "--exec", "echo $RAIL_SAGA_ID >> jobs"];
     for (option, jobs, warnings) in [(None, "a\nb\na\nb", 1), (Some("--later-steps-first"), "a\na\nb\nb", 0)] {

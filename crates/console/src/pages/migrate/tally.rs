@@ -56,6 +56,8 @@ pub(super) struct Tally {
     started_steps: BTreeMap<String, u64>,
     started_undos: BTreeMap<String, u64>,
     moved_steps: BTreeMap<String, u64>,
+    /// In how many of them a worker of the old queue may have done it.
+    attempted_steps: BTreeMap<String, u64>,
     groups: Vec<Group>,
 }
 
@@ -97,6 +99,7 @@ impl Tally {
             (&mut self.started_steps, result.started_steps),
             (&mut self.started_undos, result.started_undos),
             (&mut self.moved_steps, result.moved_steps),
+            (&mut self.attempted_steps, result.attempted_steps),
         ] {
             for step in steps {
                 *counts.entry(step).or_default() += 1;
@@ -138,6 +141,7 @@ impl Tally {
                 "The message of ",
                 tense(" would move to another queue", " has moved to another queue"),
             ),
+            (&self.attempted_steps, "The work of ", " may be done already by a worker of its old queue"),
         ];
         html! {
             p.counted {

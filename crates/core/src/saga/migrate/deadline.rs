@@ -1,6 +1,7 @@
 //! Whether the target would keep a saga waiting beyond its deadline, which a migration does not move.
 
 use super::foresight::Reader;
+use super::record;
 use super::result::MigrationCause::PastDeadline;
 use super::result::Stop;
 use crate::condition::{Read, TimeSyntax};
@@ -18,10 +19,13 @@ impl Reader<'_, '_> {
             return Ok(());
         }
         // Its author has made room for the new waits, whatever their length, but this saga lacks that room.
-        let is_longer = versions.target.definition.deadline_ms > versions.source.definition.deadline_ms
-            && self.saga.record.started_ms.saturating_add(versions.target.definition.deadline_ms) > deadline_ms;
+        let (source, target_ms) = (&versions.source, versions.target.definition.deadline_ms);
+        let is_longer = target_ms > record::first_deadline_ms(self.saga)
+            && self.saga.record.started_ms.saturating_add(target_ms) > deadline_ms;
+        let was_covered = |step: &u32| !source.graph.after_pivot().has(source.graph.each_of(*step).unwrap_or(*step));
         let is_new = |new: &SagaStep| {
-            is_longer && versions.source.definition.step_named(&new.name).is_none_or(|old| waits_otherwise(old, new))
+            let old = source.definition.number_of(&new.name).filter(was_covered);
+            is_longer && old.and_then(|old| source.definition.step(old)).is_none_or(|old| waits_otherwise(old, new))
         };
         let end_ms = self.end_of_waits(&versions.target, versions.numbers.steps(begun), is_new)?;
         if end_ms < deadline_ms || end_ms <= self.end_of_waits(&versions.source, begun, |_| false)? {
@@ -47,6 +51,8 @@ impl Reader<'_, '_> {
         for (number, step) in steps.into_iter().filter_map(|number| Some((number, plan.definition.step(number)?))) {
             let earlier = ends.iter().filter(|(other, _)| plan.graph.before(number).has(*other));
             let start_ms = earlier.fold(now_ms, |latest, (_, end)| latest.max(*end));
+            let inner = plan.definition.steps.iter().filter(|inner| inner.parent == step.name && may_be_long(inner));
+            let start_ms = inner.fold(start_ms, |end_ms, inner| end_ms.saturating_add(inner.window_ms));
             let end_ms = if begun.has(number) {
                 self.end_of_running_pause(step)
             } else {
@@ -72,7 +78,8 @@ impl Reader<'_, '_> {
         start_ms: u64,
         may_be_long: bool,
     ) -> Result<u64, Fault> {
-        let is_wait = matches!(step.kind(), StepKind::Pause | StepKind::PauseUntil | StepKind::Signal);
+        let is_wait =
+            step.window_ms > 0 || matches!(step.kind(), StepKind::Pause | StepKind::PauseUntil | StepKind::Signal);
         if !is_wait || !self.decide(plan, number, None)?.unwrap_or(may_be_long) {
             return Ok(0);
         }
@@ -83,7 +90,7 @@ impl Reader<'_, '_> {
                 let times = TimeSyntax::of_format(self.txn.header.entry_format());
                 self.saga.read(self.txn, None, |facts| path.time_ms(times, facts))?.unwrap_or(0)
             }
-            (StepKind::Signal, _) if step.window_ms > 0 => unknown_ms.min(start_ms.saturating_add(step.window_ms)),
+            _ if step.window_ms > 0 => unknown_ms.min(start_ms.saturating_add(step.window_ms)),
             _ => unknown_ms,
         })
     }

@@ -37,6 +37,12 @@ pub(crate) struct MigrationRecord {
     /// The undos that had ended when their step got another undo.
     #[prost(message, repeated, tag = "6")]
     former_undos: Vec<FormerUndo>,
+    /// The steps whose undo an earlier cluster may have run in another queue.
+    #[prost(uint32, tag = "7")]
+    undone_elsewhere: u32,
+    /// The deadline of the version that it started with, as a duration.
+    #[prost(uint64, tag = "8")]
+    first_deadline_ms: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -72,7 +78,16 @@ impl From<At> for WantedStep {
 impl MigrationRecord {
     /// The same in another version.
     pub(super) fn renumbered(self, numbers: &Numbers) -> Self {
-        let Self { oldest_version, new_undos, attempted_elsewhere, wanted, unconfirmed, former_undos } = self;
+        let Self {
+            oldest_version,
+            new_undos,
+            attempted_elsewhere,
+            wanted,
+            unconfirmed,
+            former_undos,
+            undone_elsewhere,
+            first_deadline_ms,
+        } = self;
         let wanted = wanted.into_iter().filter_map(|WantedStep { step, item }| numbers.at(At { step, item }));
         let former_undos =
             former_undos.into_iter().filter_map(|undo| Some(FormerUndo { step: numbers.step(undo.step)?, ..undo }));
@@ -83,6 +98,8 @@ impl MigrationRecord {
             wanted: wanted.map(WantedStep::from).collect(),
             unconfirmed,
             former_undos: former_undos.collect(),
+            undone_elsewhere: numbers.set(undone_elsewhere),
+            first_deadline_ms,
         }
     }
 
@@ -117,6 +134,11 @@ impl SagaRecord {
     /// Whether the worker of a step's present queue cannot vouch for its earlier attempts.
     pub(super) fn was_attempted_elsewhere(&self, step: u32) -> bool {
         self.migration.as_ref().is_some_and(|migration| Steps(migration.attempted_elsewhere).has(step))
+    }
+
+    /// Whether an earlier cluster may have run the undo of a step in another queue.
+    pub(crate) fn may_be_undone_elsewhere(&self, step: u32) -> bool {
+        self.migration.as_ref().is_some_and(|migration| Steps(migration.undone_elsewhere).has(step))
     }
 
     /// The steps with an undo that has ended in an earlier version.
@@ -158,6 +180,11 @@ impl SagaRecord {
     }
 }
 
+/// The deadline of the version that a saga started with, as a duration.
+pub(super) fn first_deadline_ms(saga: &Instance) -> u64 {
+    saga.record.migration.as_ref().map_or(saga.definition.deadline_ms, |migration| migration.first_deadline_ms)
+}
+
 /// Notes what the saga must remember of the version that it is about to leave.
 pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progress, branches: &Branches) {
     let changed = |differs: fn(&SagaStep, &SagaStep) -> bool| versions.changed(differs);
@@ -169,6 +196,7 @@ pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progre
         | branches.under_way.iter().map(|at| at.step).filter(|step| progress.attempted.has(*step)).collect();
 
     let (outer, has_other_undo) = (saga.record.marks(), changed(|old, new| old.undo != new.undo));
+    let first_deadline_ms = first_deadline_ms(saga);
     let record = saga.record.migration.get_or_insert_default();
     for (item, marks) in
         [(None, outer)].into_iter().chain(progress.items.iter().map(|(item, marks)| (Some(*item), *marks)))
@@ -183,7 +211,9 @@ pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progre
             record.unconfirmed.push(name.clone());
         }
     }
-    (record.oldest_version, record.wanted) = (oldest_version, wanted);
+    (record.oldest_version, record.first_deadline_ms, record.wanted) = (oldest_version, first_deadline_ms, wanted);
+    let moved_undos = changed(|old, new| !old.undo.is_empty() && old.undo != new.undo);
+    add(&mut record.undone_elsewhere, moved_undos.filter(|_| progress.may_repeat));
     add(&mut record.new_undos, has_other_undo & progress.attempted);
     let moved = changed(|old, new| old.queue != new.queue);
     add(&mut record.attempted_elsewhere, moved & if progress.is_restored { progress.attempted } else { unfinished });

@@ -60,6 +60,9 @@ pub struct SagaMigration {
     /// How many more of those there are.
     #[prost(uint32, tag = "12")]
     pub missed_undos_omitted: u32,
+    /// The steps, or their undos, that have another queue now, and that a worker of the old one may have done.
+    #[prost(string, repeated, tag = "13")]
+    pub attempted_steps: Vec<String>,
 }
 
 impl SagaMigration {

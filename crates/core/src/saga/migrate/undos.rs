@@ -80,19 +80,6 @@ fn check_moved(saga: &Instance, versions: &Versions, progress: &Progress) -> Res
         );
         return Err(Attempted.at(name, text));
     }
-    let marks = saga.record.marks();
-    let to_undo = |marks: Marks| marks.effective().without(marks.undone | marks.given_up);
-    let open: Steps = saga.record.open.iter().map(|open| open.step).collect();
-    let moved = versions.changed(|old, new| !old.undo.is_empty() && old.undo != new.undo)
-        & (to_undo(marks) | progress.in_any_item(to_undo) | open);
-    if let Some(step) = moved.iter().find(|_| progress.may_repeat && !progress.is_restored) {
-        let name = &saga.step(step)?.name;
-        let text = format!(
-            "step {name} may have been undone before the restore, which the worker of its new undo cannot know; run a worker on the \
-             old queue, or complete the undo by hand"
-        );
-        return Err(Restored.at(name, text));
-    }
     Ok(())
 }
 

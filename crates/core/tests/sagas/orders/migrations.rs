@@ -1,6 +1,7 @@
 //! Sagas that move to another version: each rule, and each cause of a refusal. [`World::migrate`] compares every answer with its dry
 //! run, and checks that a refusal changes nothing.
 
+mod attempted;
 mod ended;
 mod foresight;
 mod lists;
@@ -38,6 +39,10 @@ fn without_undo(step: SagaStep) -> SagaStep {
 
 fn in_queue(name: &str, step: SagaStep) -> SagaStep {
     SagaStep { queue: name.into(), ..step }
+}
+
+fn undone_in(queue: &str, step: SagaStep) -> SagaStep {
+    SagaStep { undo: queue.into(), ..step }
 }
 
 fn optional(step: SagaStep) -> SagaStep {

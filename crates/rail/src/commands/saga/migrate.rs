@@ -17,6 +17,7 @@ use crate::exit::{Exit, Failure};
 use crate::output::{self, Format};
 use crate::parse;
 use crate::view::saga_migration::MigrationCard;
+use crate::view::saga_waits::MOVED;
 
 #[derive(Debug, Args)]
 pub(super) struct Migrate {
@@ -114,6 +115,12 @@ impl Migrate {
         }
         if self.dry_run && !card.missed_undos.is_empty() && !card.with_outputs {
             output::say("the outputs of the steps are left out: they need the permission `read`");
+        }
+        if !card.attempted_steps.is_empty() {
+            output::say(format!(
+                "`may be done already`: a worker of the old queue has had it. An undo, or a required step from the pivot on, gets stuck \
+                 as {MOVED}. Any other step runs again, so the new worker must recognize its idempotency key"
+            ));
         }
         if card.has_leased() {
             output::say(match self.dry_run {

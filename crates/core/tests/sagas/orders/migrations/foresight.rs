@@ -62,7 +62,7 @@ fn every_wait_counts_against_the_deadline_as_far_as_it_is_known() -> Done {
     let until = |path: &str| SagaStep { wait_until: path.into(), ..step("new", "", "") };
     let (deadline_ms, day_ms) = (definition(Vec::new()).deadline_ms, 86_400_000);
     let order = |first_ms, added| [vec![pause("first", first_ms), plain("quote")], added, vec![pivot()]].concat();
-    let input = r#"{"slow": true, "past": "1970-01-01T00:00:00Z", "later": "1970-01-03T00:00:00Z"}"#;
+    let input = r#"{"slow": true, "past": "2025-01-01T00:00:00Z", "later": "2026-01-03T00:00:00Z"}"#;
     // Whether it is refused if the target has the same deadline, and if it has a longer one.
     for (added, expected) in [
         (pause("new", deadline_ms / 4), [false, false]),
@@ -75,6 +75,8 @@ fn every_wait_counts_against_the_deadline_as_far_as_it_is_known() -> Done {
         (until("steps.quote.output.at"), [false, true]),
         (signal("new"), [false, true]),
         (SagaStep { window_ms: deadline_ms / 4, ..signal("new") }, [false, false]),
+        (SagaStep { window_ms: deadline_ms / 4, ..plain("new") }, [false, false]),
+        (SagaStep { window_ms: deadline_ms / 2, ..plain("new") }, [false, true]),
     ] {
         for (target_ms, is_refused) in [deadline_ms, 7 * day_ms].into_iter().zip(expected) {
             let mut world = started(order(deadline_ms / 2, Vec::new()), input)?;
@@ -85,6 +87,23 @@ fn every_wait_counts_against_the_deadline_as_far_as_it_is_known() -> Done {
             assert_eq!(result.cause, cause, "{target_ms} ms, {added:?}");
         }
     }
+    Ok(())
+}
+
+#[test]
+fn a_wait_is_new_if_the_deadline_of_the_saga_has_not_covered_it() -> Done {
+    let longer = |steps| SagaDefinition { deadline_ms: 7 * 86_400_000, ..definition(steps) };
+    let is_refused = |world: &mut World, steps| {
+        migrate(world, longer(steps)).map(|result| result.cause == Some(MigrationCause::PastDeadline.into()))
+    };
+    let mut world = started(vec![pay(), pivot(), signal("picked-up")], ORDER)?;
+    assert!(is_refused(&mut world, vec![pay(), signal("picked-up"), pivot()])?, "it has moved before the pivot");
+    let inspect = each("lines", "input.lines", vec![SagaStep { window_ms: 86_400_000, ..plain("inspect") }]);
+    let mut with_lines = started(vec![pay(), pivot()], r#"{"lines": [1]}"#)?;
+    assert!(is_refused(&mut with_lines, [vec![pay()], inspect, vec![pivot()]].concat())?, "an item may take long");
+
+    assert!(!is_refused(&mut world, vec![pay(), pivot()])?);
+    assert!(is_refused(&mut world, vec![pay(), signal("picked-up"), pivot()])?, "it keeps its first deadline");
     Ok(())
 }
 

@@ -12,10 +12,6 @@ fn restored(steps: Vec<SagaStep>) -> Result<World, String> {
     Ok(world)
 }
 
-fn undone_in(queue: &str, step: SagaStep) -> SagaStep {
-    SagaStep { undo: queue.into(), ..step }
-}
-
 /// The missed undos of `o-1` in a dry run, each as `step unknown sent_to given_up`.
 fn missed(world: &mut World, steps: Vec<SagaStep>) -> Result<Vec<String>, String> {
     let command = request(world.store(definition(steps))?, &["o-1"]);
@@ -48,14 +44,6 @@ fn a_lost_step_goes_to_another_queue_only_after_an_operator_has_looked() -> Done
 
     let mut world = restored(vec![pivot(), plain("pack")])?;
     stays(&mut world, vec![pivot(), in_queue("parcels", plain("pack"))], MigrationCause::Restored, "pack")
-}
-
-#[test]
-fn an_undo_that_may_have_run_before_the_restore_keeps_its_queue() -> Done {
-    let mut world = World { is_modelled: false, ..paid(vec![pay(), signal("approve")])? };
-    cancel(&mut world)?;
-    world.restore(0)?;
-    stays(&mut world, vec![undone_in("refunds", pay()), signal("approve")], MigrationCause::Restored, "pay")
 }
 
 #[test]

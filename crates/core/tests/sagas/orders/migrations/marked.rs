@@ -142,3 +142,19 @@ fn a_step_that_the_lost_cluster_may_have_passed_by_proves_nothing() -> Done {
     }
     Ok(())
 }
+
+#[test]
+fn a_retry_gives_a_halted_saga_the_longer_deadline_of_its_new_version() -> Done {
+    let mut world = restored(vec![pay(), signal("approve"), ship()])?;
+    inbox(&mut world, VOID, &acked(""))?;
+    cancel(&mut world)?;
+    let wait_ms = 2 * definition(Vec::new()).deadline_ms;
+    let steps = vec![pay(), SagaStep { wait_ms, ..step("cool-off", "", "") }, signal("approve"), ship()];
+    assert!(migrate(&mut world, SagaDefinition { deadline_ms: 2 * wait_ms, ..definition(steps) })?.halted);
+    retry(&mut world, "cool-off")?;
+    world.pass(wait_ms + 1_000)?;
+    complete(&mut world, "approve", done(""))?;
+    answer(&mut world, "ship", &acked(""))?;
+    shows(&world, Completed, "SHIPPED", &[]);
+    Ok(())
+}
