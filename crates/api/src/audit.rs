@@ -287,7 +287,7 @@ impl Deed {
             // A record for each saga would evict all others. The timelines say which have moved.
             Command::MigrateSaga(MigrateSaga { saga, version, ids, shadow, reason, identity: _ }) => {
                 let saga = saga.clone().unwrap_or_default();
-                let details = format!("version={version} ids={}{}", ids.len(), if *shadow { " shadow" } else { "" });
+                let details = format!("version={version}{}", if *shadow { " shadow" } else { "" });
                 let saga_id = if let [id] = ids.as_slice() { id.clone() } else { String::new() };
                 Some(Self { saga_id, ..Self::new("migrate sagas", saga.namespace, saga.name, details).because(reason) })
             }

@@ -99,7 +99,7 @@ fn handle(txn: &mut Txn<'_>, ordinal: u32, request: &Request) -> Result<Reply, E
     topic::waiting::wake_where_room(txn)?;
     // Nor must a batch of signals be rejected for its records.
     if let Some(note) = &request.audit {
-        audit::record::keep_routine(txn, ordinal, note, &answered)?;
+        audit::record::keep_routine(txn, ordinal, note, &answered);
     }
     txn.header.use_format(request.format());
     let mut reply =

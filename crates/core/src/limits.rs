@@ -311,6 +311,8 @@ pub const BREAKER_PROBE_MS: u64 = 30_000;
 
 /// Records of each class in the audit log. Those of operators last for months, since people and deployments make few changes.
 pub const AUDIT_RECORDS: u64 = 10_000;
+/// For how long one record of the audit log stands for the calls of a migration. A record for each would evict all others.
+pub(crate) const AUDIT_MIGRATION_MS: u64 = 60_000;
 /// Details of a change in the audit log, such as settings. Its other texts may have [`NOTE_BYTES`].
 pub const AUDIT_DETAILS_BYTES: usize = 1 << 10;
 
@@ -343,8 +345,8 @@ pub(crate) const TICK_TIMERS_SHARE: TickShare = TickShare { keys: 2_000, bytes: 
 /// The same for each of the two kinds of timers of sagas. One of them may write thousands of keys: it publishes events with many
 /// copies. So it comes after all others.
 pub(crate) const TICK_SAGAS_SHARE: TickShare = TickShare { keys: 1_000, bytes: 1 << 20 };
-/// What one `MigrateSaga` may write before it stops.
-pub(crate) const MIGRATION_SHARE: TickShare = TickShare { keys: 500, bytes: 512 << 10 };
+/// What one `MigrateSaga` may write before it stops. Other clients wait for that, so it takes about as long as a commit.
+pub(crate) const MIGRATION_SHARE: TickShare = TickShare { keys: 250, bytes: 256 << 10 };
 /// The rows of one saga that a migration may renumber. The rest of the entry is for the steps that it starts.
 pub(crate) const MIGRATION_ROWS: TickShare = TickShare { keys: 7_000, bytes: 5 << 20 };
 /// Bytes of results after which a migration stops. The missed undos of one saga may take as many.

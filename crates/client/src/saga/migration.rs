@@ -5,11 +5,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use ticketrail_proto::methods::saga_service;
 use ticketrail_proto::v1;
+use tokio::time::Instant;
 
 use super::Phase;
 use crate::call::Attempt;
 use crate::format::MIGRATIONS_FORMAT;
 use crate::{Admin, Client, Error};
+
+/// The longest pause after a request. One that took longer has waited for something else, such as an election.
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
 
 /// Where [`Admin::migrate_sagas`] moves sagas to, and how.
 ///
@@ -87,7 +91,8 @@ impl Admin {
     /// Moves unfinished sagas to another version of their definition, and returns one result for each id, in order. A saga moves
     /// only if that version could have reached its state, and otherwise stays unchanged. It needs the permission `operate`.
     ///
-    /// It takes any number of ids, and sends them in [batches](Migration::BATCH). Without ids, it sends nothing.
+    /// It takes any number of ids, and sends them in [batches](Migration::BATCH). Without ids, it sends nothing. After each request
+    /// it pauses for as long as that took, which leaves the cluster half of its time for other clients.
     ///
     /// ```no_run
     /// # use ticketrail_client::saga::{Migration, MigrationOutcome};
@@ -119,7 +124,9 @@ impl Admin {
         let mut results = Vec::with_capacity(ids.len());
         while results.len() < ids.len() {
             let batch = &ids[results.len()..ids.len().min(results.len() + Migration::BATCH)];
+            let began = Instant::now();
             results.extend(migration.send(self.client(), batch).await?.into_iter().map(SagaMigration::from_wire));
+            tokio::time::sleep(began.elapsed().min(LONGEST_PAUSE)).await;
         }
         Ok(results)
     }

@@ -97,25 +97,31 @@ pub(crate) fn keep(
     };
     for change in note.changes.iter().filter(|change| change.class() == AuditClass::Operator) {
         if change.part.map_or(has_effect, |part| has_changed_saga(answered, part)) {
-            add(txn, ordinal, note, change, messages)?;
+            let record = record_of(txn, ordinal, note, change, messages);
+            if !(matches!(command, Command::MigrateSaga(_)) && continues_newest(txn, &record)?) {
+                add(txn, change.class(), &record);
+            }
         }
     }
     Ok(())
 }
 
+/// Whether the newest record of an operator is recent, and says the same.
+fn continues_newest(txn: &Txn<'_>, record: &AuditRecord) -> Result<bool, Fault> {
+    let key = keys::audit(AuditClass::Operator, txn.header.last_audit);
+    Ok(txn.record::<AuditRecord>("a record of the audit log", &key)?.is_some_and(|newest| {
+        record.at_ms.saturating_sub(newest.at_ms) < limits::AUDIT_MIGRATION_MS
+            && *record == AuditRecord { index: record.index, ordinal: record.ordinal, at_ms: record.at_ms, ..newest }
+    }))
+}
+
 /// The same for routine changes of sagas.
-pub(crate) fn keep_routine(
-    txn: &mut Txn<'_>,
-    ordinal: u32,
-    note: &AuditNote,
-    answered: &Answered,
-) -> Result<(), Fault> {
+pub(crate) fn keep_routine(txn: &mut Txn<'_>, ordinal: u32, note: &AuditNote, answered: &Answered) {
     for change in note.changes.iter().filter(|change| change.class() != AuditClass::Operator) {
         if change.part.is_some_and(|part| has_changed_saga(answered, part)) {
-            add(txn, ordinal, note, change, None)?;
+            add(txn, change.class(), &record_of(txn, ordinal, note, change, None));
         }
     }
-    Ok(())
 }
 
 /// Whether this part of a commit has changed its saga.
@@ -132,18 +138,18 @@ fn has_changed_saga(answered: &Answered, part: u32) -> bool {
     }
 }
 
-fn add(
-    txn: &mut Txn<'_>,
+fn record_of(
+    txn: &Txn<'_>,
     ordinal: u32,
     note: &AuditNote,
     change: &NotedChange,
     messages: Option<u64>,
-) -> Result<(), Fault> {
+) -> AuditRecord {
     let AuditNote { identity, address, reason, changes: _ } = note.clone();
     let NotedChange { action, namespace, target, saga_id, reason: own, details, part: _, class: _ } = change.clone();
     let reason = if own.is_empty() { reason } else { own };
     let (index, at_ms) = (txn.at.index, txn.header.cluster_ms);
-    let record = AuditRecord {
+    AuditRecord {
         index,
         ordinal,
         at_ms,
@@ -156,17 +162,18 @@ fn add(
         saga_id,
         details,
         messages,
-    };
-    let class = change.class();
+    }
+}
+
+fn add(txn: &mut Txn<'_>, class: AuditClass, record: &AuditRecord) {
     let number = newest(&txn.header, class).saturating_add(1);
     match class {
         AuditClass::Operator => txn.header.last_audit = number,
         AuditClass::Intervention => txn.header.last_audit_intervention = number,
         AuditClass::Answer => txn.header.last_audit_answer = number,
     }
-    txn.put(keys::audit(class, number), &record);
+    txn.put(keys::audit(class, number), record);
     if let Some(old) = oldest(number).checked_sub(1).filter(|old| *old > 0) {
         txn.overlay.delete(keys::audit(class, old));
     }
-    Ok(())
 }

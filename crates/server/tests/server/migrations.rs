@@ -96,3 +96,22 @@ async fn a_bad_migration_is_refused_with_its_cause() {
     assert_eq!(shown["saga"]["version"], 1);
     server.stop().await;
 }
+
+#[tokio::test]
+async fn the_calls_of_one_migration_share_a_record() {
+    let server = shop().await;
+    for id in ["o-2", "o-3", "o-4"] {
+        sagas(&server, "chief", "StartSaga", &json!({"saga": {"definition": "order", "id": id}}), 200).await;
+    }
+    let definition = json!({"name": "order", "deadline": "900s", "steps": [{"name": "pay", "queue": "cards"}]});
+    sagas(&server, "chief", "PutSagaDefinition", &json!({"definition": definition}), 200).await;
+    for (id, reason) in [("o-2", "typo"), ("o-3", "typo"), ("o-4", "late")] {
+        let call = migration(json!({"version": 3, "ids": [id, "o-9"], "reason": reason}));
+        sagas(&server, "chief", "MigrateSaga", &call, 200).await;
+    }
+    let log = ask(&server, "chief", "AdminService/ListAuditRecords", r#"{"action": "migrate sagas"}"#, 200).await;
+    let reasons: Value =
+        log["records"].as_array().expect("records").iter().map(|record| record["reason"].clone()).collect();
+    assert_eq!(reasons, json!(["late", "typo"]));
+    server.stop().await;
+}
