@@ -125,9 +125,11 @@ impl Case {
         Ok(mended)
     }
 
+    /// Some of the stored steps have had attempts.
     fn migration(&self, version: &Value) -> Value {
         let ids: Vec<_> = self.sagas.iter().map(|(id, _)| id).collect();
-        json!({"namespace": self.namespace, "definition": self.definition, "version": version, "ids": ids})
+        json!({"namespace": self.namespace, "definition": self.definition, "version": version, "ids": ids,
+            "allowRepeats": true})
     }
 
     fn migrates_and_finishes(&self, caller: &mut Caller, put: &Value) -> anyhow::Result<()> {

@@ -96,7 +96,14 @@ impl Mender {
             return Some(Vec::new());
         }
         let definition = self.definition.name.clone();
-        let request = &v1::MigrateSagaRequest { definition, version, ids: ids.to_vec(), ..Default::default() };
+        // The workers of all queues share their records.
+        let request = &v1::MigrateSagaRequest {
+            definition,
+            version,
+            ids: ids.to_vec(),
+            allow_repeats: true,
+            ..Default::default()
+        };
         let call = |channel| async move { SagaServiceClient::new(channel).migrate_saga(request.clone()).await };
         let answered = self.shared.nodes.insist(&mut self.rng, call).await;
         let results = answered.map_err(|status| self.note_refusal(&status)).ok()?.results;

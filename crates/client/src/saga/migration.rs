@@ -5,15 +5,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use ticketrail_proto::methods::saga_service;
 use ticketrail_proto::v1;
-use tokio::time::Instant;
 
 use super::Phase;
 use crate::call::Attempt;
 use crate::format::MIGRATIONS_FORMAT;
 use crate::{Admin, Client, Error};
 
-/// The longest pause after a request. One that took longer has waited for something else, such as an election.
-const LONGEST_PAUSE: Duration = Duration::from_millis(100);
+/// The pause after each request. It is several times as long as a request, so that few calls of other clients meet one.
+const PAUSE: Duration = Duration::from_millis(15);
 
 /// Where [`Admin::migrate_sagas`] moves sagas to, and how.
 ///
@@ -47,6 +46,13 @@ impl Migration {
     /// The ids are those of [shadows](super::Saga::shadow).
     pub fn shadow(mut self) -> Self {
         self.request.shadow = true;
+        self
+    }
+
+    /// Also moves the sagas that would be refused as [`MayRepeat`](MigrationCause::MayRepeat). The new queue's worker does their work
+    /// again, unless it shares an inbox with the old one.
+    pub fn allow_repeats(mut self) -> Self {
+        self.request.allow_repeats = true;
         self
     }
 
@@ -91,8 +97,8 @@ impl Admin {
     /// Moves unfinished sagas to another version of their definition, and returns one result for each id, in order. A saga moves
     /// only if that version could have reached its state, and otherwise stays unchanged. It needs the permission `operate`.
     ///
-    /// It takes any number of ids, and sends them in [batches](Migration::BATCH). Without ids, it sends nothing. After each request
-    /// it pauses for as long as that took, which leaves the cluster half of its time for other clients.
+    /// It takes any number of ids, and sends them in [batches](Migration::BATCH). Without ids, it sends nothing. Except in a dry run,
+    /// it pauses after each request to leave the cluster room for other clients, and so moves about 1,000 sagas a second.
     ///
     /// ```no_run
     /// # use ticketrail_client::saga::{Migration, MigrationOutcome};
@@ -124,9 +130,10 @@ impl Admin {
         let mut results = Vec::with_capacity(ids.len());
         while results.len() < ids.len() {
             let batch = &ids[results.len()..ids.len().min(results.len() + Migration::BATCH)];
-            let began = Instant::now();
             results.extend(migration.send(self.client(), batch).await?.into_iter().map(SagaMigration::from_wire));
-            tokio::time::sleep(began.elapsed().min(LONGEST_PAUSE)).await;
+            if !migration.request.dry_run {
+                tokio::time::sleep(PAUSE).await;
+            }
         }
         Ok(results)
     }
@@ -156,9 +163,6 @@ pub struct SagaMigration {
     pub started_undos: Vec<String>,
     /// The steps whose waiting message, or that of their undo, has moved to another queue.
     pub moved_steps: Vec<String>,
-    /// The steps, or their undos, that have another queue now, and that a worker of the old queue may have done. An undo, or a required
-    /// step from the pivot on, is stuck with the code `MOVED`. Any other step runs again under the same idempotency key.
-    pub attempted_steps: Vec<String>,
     /// Whether a restore has marked the saga, and it is [halted](super::SagaDetails::halted_by) afterwards.
     pub halted: bool,
     /// The undos that the target version would have sent, and that the saga will not. For one that has ended or has that version,
@@ -181,7 +185,6 @@ impl SagaMigration {
             started_steps: result.started_steps,
             started_undos: result.started_undos,
             moved_steps: result.moved_steps,
-            attempted_steps: result.attempted_steps,
             halted: result.halted,
             missed_undos: result.missed_undos.into_iter().map(MissedUndo::from_wire).collect(),
             missed_undos_omitted: result.missed_undos_omitted,
@@ -264,6 +267,8 @@ pub enum MigrationCause {
     Leased,
     /// A step was attempted without an answer, and both its queue and its undo change.
     Attempted,
+    /// A step or an undo has another queue, and a worker of the old one may have done it: see [`Migration::allow_repeats`].
+    MayRepeat,
     /// The target's pauses last beyond the saga's deadline.
     PastDeadline,
     /// A cause that this version does not know, by name.
@@ -271,7 +276,7 @@ pub enum MigrationCause {
 }
 
 impl MigrationCause {
-    const KNOWN: [Self; 15] = [
+    const KNOWN: [Self; 16] = [
         Self::StepRemoved,
         Self::KindChanged,
         Self::OrderChanged,
@@ -286,6 +291,7 @@ impl MigrationCause {
         Self::TooLarge,
         Self::Leased,
         Self::Attempted,
+        Self::MayRepeat,
         Self::PastDeadline,
     ];
 
@@ -306,6 +312,7 @@ impl MigrationCause {
             Self::TooLarge => "too_large",
             Self::Leased => "leased",
             Self::Attempted => "attempted",
+            Self::MayRepeat => "may_repeat",
             Self::PastDeadline => "past_deadline",
             Self::Other(name) => name,
         }

@@ -19,7 +19,7 @@ use axum::routing::{MethodRouter, get};
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 use ticketrail_client::Reason;
-use ticketrail_client::saga::{DefinitionInfo, SagaInfo};
+use ticketrail_client::saga::{DefinitionInfo, MigrationCause, SagaInfo};
 
 use self::walk::{Scope, Seen, Walk};
 use super::stuck::Cause;
@@ -89,6 +89,8 @@ struct Carried {
     stored_at: SystemTime,
     /// What the person has confirmed. `None`: the walk is a dry run.
     confirmed: Option<Seen>,
+    /// Whether the person has included the sagas that would be refused with `may_repeat`.
+    allows_repeats: bool,
     walk: Walk,
 }
 
@@ -125,7 +127,8 @@ impl Migrating {
             },
         };
         let (to, stored_at) = (target.version, target.created_at);
-        let carried = carried.unwrap_or(Carried { to, stored_at, confirmed: None, walk: Walk::default() });
+        let carried =
+            carried.unwrap_or(Carried { to, stored_at, confirmed: None, allows_repeats: false, walk: Walk::default() });
         Ok(Self { look: look.clone(), definition: asked.definition, scope, target, carried })
     }
 
@@ -182,6 +185,7 @@ impl Migrating {
             section.outcome {
                 h2 { "Dry run" }
                 (self.outcome())
+                (self.repeats())
                 @if !walk.is_finished {
                     form.notice.wait.warn method="post" action=(self.url()) {
                         div {
@@ -204,6 +208,23 @@ impl Migrating {
         };
         let title = format!("Migrate {} to version {to}?", self.subject());
         Ok(Page { title, tab: Tab::Sagas, head, ..Page::default() })
+    }
+
+    /// Offers a dry run that includes the sagas whose work may be repeated, or warns that this one does.
+    fn repeats(&self) -> Markup {
+        let risk = "The new queue's worker does that work again, unless it shares an inbox with the old one.";
+        let with_repeats = Carried { allows_repeats: true, walk: Walk::default(), ..self.carried.clone() };
+        html! {
+            @if self.carried.allows_repeats {
+                div.notice.warn { div { strong { "This includes work that a worker of an old queue may have done." } " " (risk) } }
+            } @else if self.carried.walk.tally.has_refused(MigrationCause::MayRepeat) {
+                form.notice.warn method="post" action=(self.url()) {
+                    div { strong { "First complete the work that the old queue's worker has done." } " " (risk) }
+                    input type="hidden" name="carried" value=(link::packed(&with_repeats));
+                    button { "Allow repeats" }
+                }
+            }
+        }
     }
 
     /// The form that starts a migration, or continues it.
@@ -241,7 +262,11 @@ impl Migrating {
             Scope::All => (vec![definition], "--all "),
             Scope::Stuck(_) => return html! {},
         };
-        rail::shown(&rail::command(&self.look, "saga migrate", &arguments, &format!("--to {to} {which}{WHY}")), WHY)
+        let repeats = if self.carried.allows_repeats { "--allow-repeats " } else { "" };
+        rail::shown(
+            &rail::command(&self.look, "saga migrate", &arguments, &format!("--to {to} {which}{repeats}{WHY}")),
+            WHY,
+        )
     }
 
     /// The page after a part of the migration, or after all of it.
@@ -321,8 +346,10 @@ async fn advance(look: &Look, uri: &Uri, said: Option<Said>) -> Result<(StatusCo
         return Ok((StatusCode::CONFLICT, too_old()));
     }
     let (mut migrating, said) = (Migrating::read(look, uri, carried).await?, said.unwrap_or_default());
-    let Migrating { definition, scope, carried: Carried { to, confirmed, walk, .. }, .. } = &mut migrating;
-    let task = walk::Task { look, definition, scope, to: *to, confirmed: confirmed.as_ref(), reason: &said.reason };
+    let Migrating { definition, scope, carried: Carried { to, confirmed, allows_repeats, walk, .. }, .. } =
+        &mut migrating;
+    let (to, confirmed, allows_repeats) = (*to, confirmed.as_ref(), *allows_repeats);
+    let task = walk::Task { look, definition, scope, to, confirmed, allows_repeats, reason: &said.reason };
     if task.confirmed.is_none() {
         let problem = walk.advance(&task, said.stop()).await.err().map(Problem::from);
         let status = problem.as_ref().map_or(StatusCode::OK, Problem::status);

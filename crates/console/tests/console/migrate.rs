@@ -109,7 +109,12 @@ async fn refusals_are_grouped_by_cause_and_are_no_success() {
     assert!(status == StatusCode::CONFLICT && !report.contains(FINISHED), "{report}");
 
     held.release().await.expect("released");
-    says(&site.post(ALL, &filled(&site.get(ALL).await.1), ORIGIN).await.1, &["2 sagas did not move"]);
+    let (_, question) = site.get(ALL).await;
+    says(&question, &["1 saga <span class=\"chip bad\">may_repeat", "Allow repeats"]);
+    assert!(!question.contains("Migrate to version"), "none would move unasked");
+    let (_, question) = site.post(ALL, &filled(&question), ORIGIN).await;
+    says(&question, &["This includes work that", "<strong>1 saga</strong> would move", "--allow-repeats"]);
+    says(&site.post(ALL, &filled(&question), ORIGIN).await.1, &["2 sagas did not move"]);
     assert!(!site.get(ALL).await.1.contains("Migrate to version"), "none of the rest would move");
 }
 
@@ -214,7 +219,7 @@ async fn a_group_of_stuck_sagas_moves_without_any_other() {
     }
     site.client.saga("order").start("late", "x").await.expect("started");
     assert!(!site.get("/sagas/stuck").await.1.contains("/sagas/migrate"), "their version is the newest");
-    define(&site, [Step::queue("pay", "cards").pivot()]).await;
+    define(&site, [pay().pivot(), Step::queue("thank", "mails")]).await;
     let url = &format!("{ALL}&step=pay&code=DECLINED");
     says(&site.get("/sagas/stuck").await.1, &[&url.replace('&', "&amp;")]);
     let form = filled(&site.get(url).await.1);
@@ -233,7 +238,7 @@ async fn only_an_operator_of_the_definition_gets_a_button() {
     let site = upgraded().await;
     define(&site, [pay().pivot()]).await;
     strand(&site, "o-1", "DECLINED").await;
-    define(&site, [Step::queue("pay", "cards").pivot()]).await;
+    define(&site, [pay().pivot(), Step::queue("thank", "mails")]).await;
     for (name, may) in [("order", true), ("refund", false)] {
         for url in ["/saga?definition=order&id=o-1", "/sagas/stuck", "/sagas?definition=order"] {
             let page = site.get_as_operator_of(name, url).await;

@@ -142,8 +142,6 @@ impl Instance {
         self.note(txn, SagaEventKind::UndoStarted, Some(at), Why::default());
         if self.step(at.step)?.kind() == StepKind::Each {
             self.undo_items(txn, at.step)
-        } else if self.record.may_be_undone_elsewhere(at.step) {
-            self.stick_moved_undo(txn, at)
         } else {
             self.open(txn, at, true)
         }

@@ -299,6 +299,17 @@ pub(crate) enum Found {
     Purged { was_leased: bool },
 }
 
+impl Found {
+    /// Whether a worker may have seen it.
+    pub(crate) fn was_seen(&self) -> bool {
+        match self {
+            Self::Leased(..) => true,
+            Self::Waiting(found) => found.state.is_some_and(|state| state.receive_count > state.unseen),
+            Self::Purged { was_leased } => *was_leased,
+        }
+    }
+}
+
 /// Looks for the message of a live step.
 pub(crate) fn look(txn: &mut Txn<'_>, place: &PlaceRecord) -> Result<Found, Fault> {
     let place = message::place(place, &keys::queue(QueueId(place.queue)))?;

@@ -2,9 +2,8 @@
 //!
 //! A saga moves only if that version could have reached its state by itself. All checks come first and only read: [`check`] looks at
 //! the steps that have begun, and [`branches`] at the conditions. Then [`renumber`] and [`rows`] change the numbers of its steps, and
-//! [`attempted`], [`follow`] and [`undos`] do what the target would have done by now.
+//! [`follow`] and [`undos`] do what the target would have done by now.
 
-mod attempted;
 mod branches;
 mod check;
 mod deadline;
@@ -14,6 +13,7 @@ mod missed;
 mod progress;
 pub(crate) mod record;
 pub(crate) mod renumber;
+mod repeats;
 pub(crate) mod result;
 pub(crate) mod rows;
 mod undos;
@@ -63,6 +63,9 @@ pub struct MigrateSaga {
     /// Who asks, for the timelines; at most 512 bytes. Empty: the server has no access file.
     #[prost(string, tag = "6")]
     pub identity: String,
+    /// Whether a step or an undo may change its queue although a worker of the old one may have done it.
+    #[prost(bool, tag = "7")]
+    pub allow_repeats: bool,
 }
 
 /// Carries out a `MigrateSaga`.
@@ -106,7 +109,7 @@ fn batch(txn: &mut Txn<'_>, command: &MigrateSaga, mode: Mode) -> Result<SagasMi
         let result = match saga.phase()? {
             _ if from_version == command.version => unmoved(txn, &saga)?.with(MigrationOutcome::Duplicate),
             SagaPhase::Completed | SagaPhase::Compensated => unmoved(txn, &saga)?.with(MigrationOutcome::Ended),
-            SagaPhase::Running | SagaPhase::Compensating => match Move::checked(txn, &mut saga, &target) {
+            SagaPhase::Running | SagaPhase::Compensating => match Move::checked(txn, &mut saga, &target, command) {
                 // It may need most of an entry, so it begins the next request.
                 Ok(checked) if checked.rows.are_many() && migrated.has_moved_any() => break,
                 Ok(checked) => {
@@ -187,7 +190,7 @@ struct Move {
 
 impl Move {
     /// Looks at a saga, and changes nothing.
-    fn checked(txn: &mut Txn<'_>, saga: &mut Instance, target: &Plan) -> Result<Self, Stop> {
+    fn checked(txn: &mut Txn<'_>, saga: &mut Instance, target: &Plan, command: &MigrateSaga) -> Result<Self, Stop> {
         let numbers = Numbers::between(&saga.definition, &target.definition);
         let versions = Versions { source: saga.plan(), target: target.clone(), numbers };
         let progress = Progress::of(txn, saga)?;
@@ -198,6 +201,9 @@ impl Move {
         // After the refusals that last, and before those that the answer of a worker can lift.
         follow::check_leases(txn, saga, &versions)?;
         undos::check(saga, &versions, &progress)?;
+        if !command.allow_repeats {
+            repeats::check(txn, saga, &versions, &progress)?;
+        }
         Ok(Self { versions, progress, branches, rows })
     }
 
@@ -221,9 +227,8 @@ impl Move {
         saga.index_all(txn)?;
 
         let before = follow::Before::of(&saga);
-        follow::reviews(txn, &mut saga, &versions.source.definition)?;
-        let attempted = attempted::stick(txn, &mut saga, &versions.source.definition)?;
         let moved = follow::messages(txn, &mut saga, &versions.source.definition)?;
+        follow::reviews(txn, &mut saga, &versions.source.definition)?;
         follow::windows(txn, &mut saga, &versions)?;
         undos::add(txn, &mut saga, &versions, &progress)?;
         follow::optional_steps(txn, &mut saga, &versions, &branches)?;
@@ -236,7 +241,7 @@ impl Move {
         saga.end_deferrals(txn, None)?;
         saga.advance(txn)?;
 
-        let result = before.report(&saga, moved, attempted);
+        let result = before.report(&saga, moved);
         saga.save(txn)?;
         Ok(result.with(MigrationOutcome::Migrated))
     }

@@ -13,12 +13,13 @@ use crate::sagas::world::{World, key};
 
 const HEADER_KEY: &str = "g";
 
-/// Moves these sagas of `order`.
+/// Moves these sagas of `order`, whose workers share an inbox.
 pub(crate) fn request(version: u32, ids: &[&str]) -> MigrateSaga {
     MigrateSaga {
         saga: Some(SagaName { namespace: "shop".into(), name: "order".into() }),
         version,
         ids: ids.iter().map(|id| (*id).to_owned()).collect(),
+        allow_repeats: true,
         ..MigrateSaga::default()
     }
 }

@@ -29,7 +29,6 @@ pub(crate) struct MigrationLine {
     started_steps: Vec<String>,
     started_undos: Vec<String>,
     moved_steps: Vec<String>,
-    attempted_steps: Vec<String>,
     halted: bool,
     /// The card lists those of all sagas together.
     #[serde(skip)]
@@ -59,7 +58,6 @@ impl MigrationLine {
             started_steps: result.started_steps,
             started_undos: result.started_undos,
             moved_steps: result.moved_steps,
-            attempted_steps: result.attempted_steps,
             halted: result.halted,
             missed_undos,
             missed_undos_omitted: result.missed_undos_omitted,
@@ -80,7 +78,6 @@ impl MigrationLine {
             started_steps: Vec::new(),
             started_undos: Vec::new(),
             moved_steps: Vec::new(),
-            attempted_steps: Vec::new(),
             halted: false,
             missed_undos: Vec::new(),
             missed_undos_omitted: 0,
@@ -134,7 +131,6 @@ pub(crate) struct MigrationCard {
     started_steps: BTreeMap<String, usize>,
     started_undos: BTreeMap<String, usize>,
     moved_steps: BTreeMap<String, usize>,
-    pub(crate) attempted_steps: BTreeMap<String, usize>,
     halted: usize,
     pub(crate) refusals: Vec<RefusalLine>,
     pub(crate) with_outputs: bool,
@@ -166,7 +162,6 @@ impl MigrationCard {
             started_steps: tally(sagas.iter().flat_map(|saga| &saga.started_steps)),
             started_undos: tally(sagas.iter().flat_map(|saga| &saga.started_undos)),
             moved_steps: tally(sagas.iter().flat_map(|saga| &saga.moved_steps)),
-            attempted_steps: tally(sagas.iter().flat_map(|saga| &saga.attempted_steps)),
             halted: sagas.iter().filter(|saga| saga.halted).count(),
             refusals,
             with_outputs,
@@ -179,9 +174,9 @@ impl MigrationCard {
         }
     }
 
-    /// Whether a saga has not moved because a worker holds its message.
-    pub(crate) fn has_leased(&self) -> bool {
-        self.refusals.iter().any(|group| group.cause == MigrationCause::Leased.as_str())
+    /// Whether a saga has not moved for this cause.
+    pub(crate) fn has_refused(&self, cause: MigrationCause) -> bool {
+        self.refusals.iter().any(|group| group.cause == cause.as_str())
     }
 
     /// The number of some sagas, and a few of their ids. `None`: there are none.
@@ -209,12 +204,9 @@ impl Card for MigrationCard {
             ("migration", format!("{} to version {}", self.definition, self.to_version)),
             (moved, self.migrated.to_string()),
         ];
-        for (label, steps) in [
-            (started, &self.started_steps),
-            (undone, &self.started_undos),
-            (requeued, &self.moved_steps),
-            ("may be done already", &self.attempted_steps),
-        ] {
+        for (label, steps) in
+            [(started, &self.started_steps), (undone, &self.started_undos), (requeued, &self.moved_steps)]
+        {
             let sagas = |count: usize| if count == 1 { "1 saga".to_owned() } else { format!("{count} sagas") };
             fields.extend(steps.iter().map(|(step, count)| (label, format!("{step}, in {}", sagas(*count)))));
         }

@@ -3,7 +3,7 @@
 use serde::Serialize;
 use ticketrail_client::saga::{SagaDetails, StepDetails, StepState};
 
-use super::saga_waits::{Around, Help, MOVED, all_steps, stuck_code, why_stuck};
+use super::saga_waits::{Around, Help, all_steps, why_stuck};
 use crate::output::{Row, cut, timestamp};
 
 /// How many characters of the reason a table shows.
@@ -34,9 +34,6 @@ pub(crate) struct StuckLine {
     /// Why its saga is halted after a restore.
     #[serde(skip)]
     pub(crate) halted_by: Option<String>,
-    /// Whether it is stuck with the code `MOVED`.
-    #[serde(skip)]
-    pub(crate) moved: bool,
     /// Whether one of its attempts may have had an effect.
     #[serde(skip)]
     in_doubt: bool,
@@ -69,7 +66,6 @@ impl StuckLine {
                 give_up,
                 restored: step.restored,
                 halted_by: saga.halted_by.clone(),
-                moved: stuck_code(saga, step) == Some(MOVED),
                 in_doubt: !undo && has_ended_in_doubt(saga, step),
             }
         };

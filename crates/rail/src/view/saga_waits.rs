@@ -15,8 +15,6 @@ use crate::saga_file::table::SagaTable;
 
 /// The code of a step that is stuck because a restore has marked its saga.
 pub(crate) const RESTORED: &str = "RESTORED";
-/// The code of work that has another queue since a migration, and that a worker of the old one may have done.
-pub(crate) const MOVED: &str = "MOVED";
 
 /// What else is known of the places where a saga waits.
 #[derive(Debug, Default)]

@@ -112,7 +112,7 @@ fn the_script_of_that_page_repays_each_order_with_its_own_output_or_stops() {
 }
 
 #[test]
-fn an_undo_that_the_old_worker_may_have_done_is_retried_only_by_its_code() {
+fn an_undo_that_the_old_worker_may_have_done_moves_only_if_repeats_are_allowed() {
     let server = Server::start(&[]);
     apply(&server, &format!("{PAY_WITH_UNDO}, {SHIP}"));
     start(&server, "o-1");
@@ -120,18 +120,9 @@ fn an_undo_that_the_old_worker_may_have_done_is_retried_only_by_its_code() {
     rail(&server, "saga cancel order o-1 --reason asked").ends(0);
     settle(&server, "refund", "nack");
     apply(&server, &format!("{}, {SHIP}", PAY_WITH_UNDO.replace("refund", "repay")));
-    let rehearsed = migrate(&server, "--to 2 --all --dry-run").ends(0);
-    assert!(rehearsed.stdout.contains("may be done already  pay, in 1 saga"), "{}", rehearsed.stdout);
-    rehearsed.says("gets stuck as MOVED");
-    assert_eq!(
-        migrate(&server, "--to 2 --all --reason fix -o json").ends(0).json()["attempted_steps"],
-        json!({"pay": 1})
-    );
-
-    rail(&server, "saga stuck order").ends(0).says("--all --code MOVED --reason WHY");
-    rail(&server, "saga retry order --all --reason fixed").ends(0).says("steps left out as MOVED: 1");
-    assert!(states(&server, "order o-1").starts_with("compensating stuck"));
-    rail(&server, "saga retry order --all --code MOVED --reason checked").ends(0);
+    let refused = migrate(&server, "--to 2 --all --reason fix").ends(5).says("with --allow-repeats");
+    assert!(refused.stdout.contains("may_repeat"), "{}", refused.stdout);
+    migrate(&server, "--to 2 --all --allow-repeats --reason checked").ends(0);
     assert_eq!(settle(&server, "repay", "ack")["saga"]["id"], "o-1");
 }
 
@@ -288,7 +279,8 @@ fn a_leased_message_is_waited_for_but_not_for_ever() {
     // The move of this saga shows that the other one has had its first attempt.
     rail(&server, "saga start order o-2 {}").ends(0);
     apply(&server, "{name: pay, queue: bill}");
-    let mut migration = Background::rail(&server, &["saga", "migrate", "order", "--to=3", "--all", "--reason=fix"]);
+    let mut migration =
+        Background::rail(&server, &["saga", "migrate", "order", "--to=3", "--all", "--allow-repeats", "--reason=fix"]);
     poll(DEADLINE, || Ok((version(&server, "o-2") == 3).then_some(()))).expect("the free saga moves");
     assert_eq!(version(&server, "o-1"), 1);
     rail(&server, &format!("msg release {}", message["lease_token"].as_str().expect("a token"))).ends(0);

@@ -22,6 +22,7 @@ pub(crate) fn command(wire: v1::MigrateSagaRequest, identity: String) -> Result<
         reason,
         dry_run,
         with_payloads,
+        allow_repeats,
     } = wire;
     let saga = SagaName { namespace: field::namespace(namespace)?, name: field::queue_name("definition", definition)? };
     if version == 0 {
@@ -39,7 +40,15 @@ pub(crate) fn command(wire: v1::MigrateSagaRequest, identity: String) -> Result<
         id => field::id(format_args!("ids[{index}]"), id, limits::NAME_BYTES),
     };
     let ids = ids.into_iter().enumerate().map(id).collect::<Result<_, _>>()?;
-    Ok(MigrateSaga { saga: Some(saga), version, ids, shadow, reason: super::reason("", reason)?, identity })
+    Ok(MigrateSaga {
+        saga: Some(saga),
+        version,
+        ids,
+        shadow,
+        reason: super::reason("", reason)?,
+        identity,
+        allow_repeats,
+    })
 }
 
 /// The results for the first of these ids.
@@ -58,7 +67,6 @@ fn result(id: String, migration: SagaMigration) -> v1::SagaMigration {
         started_steps,
         started_undos,
         moved_steps,
-        attempted_steps,
         halted,
         missed_undos,
         missed_undos_omitted,
@@ -91,7 +99,6 @@ fn result(id: String, migration: SagaMigration) -> v1::SagaMigration {
         started_steps,
         started_undos,
         moved_steps,
-        attempted_steps,
         halted,
         missed_undos: missed_undos.into_iter().map(missed).collect(),
         missed_undos_omitted,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
-use ticketrail_client::saga::{MigrationOutcome, SagaMigration};
+use ticketrail_client::saga::{MigrationCause, MigrationOutcome, SagaMigration};
 
 use crate::text::{clip, count, cut, number};
 use crate::ui::chip;
@@ -56,12 +56,15 @@ pub(super) struct Tally {
     started_steps: BTreeMap<String, u64>,
     started_undos: BTreeMap<String, u64>,
     moved_steps: BTreeMap<String, u64>,
-    /// In how many of them a worker of the old queue may have done it.
-    attempted_steps: BTreeMap<String, u64>,
     groups: Vec<Group>,
 }
 
 impl Tally {
+    /// Whether the cluster has refused a saga for this cause.
+    pub(super) fn has_refused(&self, wanted: MigrationCause) -> bool {
+        self.groups.iter().any(|group| matches!(&group.left, Left::Refused { cause, .. } if cause == wanted.as_str()))
+    }
+
     /// How many sagas do not have the target version.
     pub(super) fn left(&self) -> u64 {
         self.groups.iter().map(|group| group.sagas).sum()
@@ -99,7 +102,6 @@ impl Tally {
             (&mut self.started_steps, result.started_steps),
             (&mut self.started_undos, result.started_undos),
             (&mut self.moved_steps, result.moved_steps),
-            (&mut self.attempted_steps, result.attempted_steps),
         ] {
             for step in steps {
                 *counts.entry(step).or_default() += 1;
@@ -141,7 +143,6 @@ impl Tally {
                 "The message of ",
                 tense(" would move to another queue", " has moved to another queue"),
             ),
-            (&self.attempted_steps, "The work of ", " may be done already by a worker of its old queue"),
         ];
         html! {
             p.counted {

@@ -176,7 +176,7 @@ impl Before {
     }
 
     /// What has happened since.
-    pub(super) fn report(&self, saga: &Instance, moved: Steps, attempted: Steps) -> SagaMigration {
+    pub(super) fn report(&self, saga: &Instance, moved: Steps) -> SagaMigration {
         let opened = |undo: bool| {
             let live = saga.record.open.iter().filter(|open| open.undo == undo && !open.stuck);
             live.filter(|open| !self.open.contains(&(open.at(), undo))).map(|open| open.step).collect::<Steps>()
@@ -188,7 +188,6 @@ impl Before {
             started_steps: names(opened(false) | saga.record.marks().succeeded().without(self.ended)),
             started_undos: names(opened(true)),
             moved_steps: names(moved),
-            attempted_steps: names(attempted),
             halted: saga.record.halt_cause().is_some(),
             ..SagaMigration::default()
         }

@@ -6,7 +6,7 @@ use crate::saga::at::Item;
 use crate::saga::definition::{SagaStep, StepKind};
 use crate::saga::instance::Instance;
 use crate::saga::marks::Marks;
-use crate::saga::message::{self, Found};
+use crate::saga::message;
 use crate::saga::repeated_starts;
 use crate::saga::steps::Steps;
 use crate::state::Txn;
@@ -50,12 +50,8 @@ impl Progress {
         let in_doubt = |marks: Marks| marks.unknown.without(marks.undone | marks.given_up);
         let mut unanswered = items.iter().fold(in_doubt(marks), |all, (_, marks)| all | in_doubt(*marks));
         for open in record.open.iter().filter(|open| !open.undo) {
-            let was_leased = match open.message.map(|place| message::look(txn, &place)).transpose()? {
-                Some(Found::Leased(..)) => true,
-                Some(Found::Waiting(found)) => found.state.is_some_and(|state| state.receive_count > state.unseen),
-                Some(Found::Purged { was_leased }) => was_leased,
-                None => false,
-            };
+            let found = open.message.map(|place| message::look(txn, &place)).transpose()?;
+            let was_leased = found.is_some_and(|found| found.was_seen());
             if was_leased {
                 unanswered.insert(open.step);
             }

@@ -37,11 +37,8 @@ pub(crate) struct MigrationRecord {
     /// The undos that had ended when their step got another undo.
     #[prost(message, repeated, tag = "6")]
     former_undos: Vec<FormerUndo>,
-    /// The steps whose undo an earlier cluster may have run in another queue.
-    #[prost(uint32, tag = "7")]
-    undone_elsewhere: u32,
     /// The deadline of the version that it started with, as a duration.
-    #[prost(uint64, tag = "8")]
+    #[prost(uint64, tag = "7")]
     first_deadline_ms: u64,
 }
 
@@ -85,7 +82,6 @@ impl MigrationRecord {
             wanted,
             unconfirmed,
             former_undos,
-            undone_elsewhere,
             first_deadline_ms,
         } = self;
         let wanted = wanted.into_iter().filter_map(|WantedStep { step, item }| numbers.at(At { step, item }));
@@ -98,7 +94,6 @@ impl MigrationRecord {
             wanted: wanted.map(WantedStep::from).collect(),
             unconfirmed,
             former_undos: former_undos.collect(),
-            undone_elsewhere: numbers.set(undone_elsewhere),
             first_deadline_ms,
         }
     }
@@ -134,11 +129,6 @@ impl SagaRecord {
     /// Whether the worker of a step's present queue cannot vouch for its earlier attempts.
     pub(super) fn was_attempted_elsewhere(&self, step: u32) -> bool {
         self.migration.as_ref().is_some_and(|migration| Steps(migration.attempted_elsewhere).has(step))
-    }
-
-    /// Whether an earlier cluster may have run the undo of a step in another queue.
-    pub(crate) fn may_be_undone_elsewhere(&self, step: u32) -> bool {
-        self.migration.as_ref().is_some_and(|migration| Steps(migration.undone_elsewhere).has(step))
     }
 
     /// The steps with an undo that has ended in an earlier version.
@@ -212,8 +202,6 @@ pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progre
         }
     }
     (record.oldest_version, record.first_deadline_ms, record.wanted) = (oldest_version, first_deadline_ms, wanted);
-    let moved_undos = changed(|old, new| !old.undo.is_empty() && old.undo != new.undo);
-    add(&mut record.undone_elsewhere, moved_undos.filter(|_| progress.may_repeat));
     add(&mut record.new_undos, has_other_undo & progress.attempted);
     let moved = changed(|old, new| old.queue != new.queue);
     add(&mut record.attempted_elsewhere, moved & if progress.is_restored { progress.attempted } else { unfinished });

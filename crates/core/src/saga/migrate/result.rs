@@ -60,9 +60,6 @@ pub struct SagaMigration {
     /// How many more of those there are.
     #[prost(uint32, tag = "12")]
     pub missed_undos_omitted: u32,
-    /// The steps, or their undos, that have another queue now, and that a worker of the old one may have done.
-    #[prost(string, repeated, tag = "13")]
-    pub attempted_steps: Vec<String>,
 }
 
 impl SagaMigration {
@@ -144,6 +141,8 @@ pub enum MigrationCause {
     Attempted = 14,
     /// The target's pauses last beyond the saga's deadline.
     PastDeadline = 15,
+    /// A step or an undo has another queue, and a worker of the old one may have done it.
+    MayRepeat = 16,
 }
 
 impl MigrationCause {
@@ -164,6 +163,7 @@ impl MigrationCause {
             Self::TooLarge => "too_large",
             Self::Leased => "leased",
             Self::Attempted => "attempted",
+            Self::MayRepeat => "may_repeat",
             Self::PastDeadline => "past_deadline",
         }
     }

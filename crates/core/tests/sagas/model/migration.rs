@@ -63,21 +63,6 @@ impl Saga {
         if is.queue != was.queue && self.may_have_run(name) {
             self.left_a_worker.insert(name.to_owned());
         }
-        // An undo, or a required step from the pivot on, gets stuck if the worker of its old queue may have done it.
-        let has_failed_before = |undo| {
-            if undo { self.attempts.contains_key(&(name.to_owned(), true)) } else { self.unknown.contains(name) }
-        };
-        if let Some((live, message)) = self.live.get(name).zip(self.message(name))
-            && message.queue != *if live.undo { &is.undo } else { &is.queue }
-            && (message.leases > 0 || has_failed_before(live.undo))
-            && !message.is_gone
-        {
-            if live.undo {
-                self.is_stuck(name);
-            } else if !is.optional && self.place(name) != Where::BeforePivot && self.pivot_has_begun {
-                self.has_failed(name, false, false, now);
-            }
-        }
         // "Its message moves, with its key, its attempts and whether it was ever leased."
         if let Some(live) = self.live.get_mut(name)
             && let Awaits::Worker(message) = &mut live.awaits

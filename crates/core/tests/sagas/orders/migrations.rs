@@ -1,13 +1,13 @@
 //! Sagas that move to another version: each rule, and each cause of a refusal. [`World::migrate`] compares every answer with its dry
 //! run, and checks that a refusal changes nothing.
 
-mod attempted;
 mod ended;
 mod foresight;
 mod lists;
 mod lost_work;
 mod marked;
 mod messages;
+mod repeats;
 mod requests;
 mod steps;
 mod stuck;

@@ -244,12 +244,6 @@ fn suggest(client: &Client, lines: &[StuckLine]) {
     if let Some(first) = restored.first() {
         suggest_decision(client, first);
     }
-    if let Some(first) = lines.iter().find(|line| line.moved) {
-        let all = command_in(client.namespace(), "saga retry", &[&first.definition], "--all --code MOVED --reason WHY");
-        output::say(format!(
-            "MOVED: a worker of the old queue may have done it. Complete those that it has done; `{all}` sends the rest to the new queue"
-        ));
-    }
     let (lists, steps): (Vec<&StuckLine>, Vec<&StuckLine>) = lines.into_iter().partition(|line| line.mend.is_empty());
     if let Some(first) = steps.first() {
         let all = command_in(client.namespace(), "saga retry", &[&first.definition], "--all --reason WHY");

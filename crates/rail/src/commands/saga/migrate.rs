@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use ticketrail_client::command_line::command_in;
-use ticketrail_client::saga::Migration;
+use ticketrail_client::saga::{Migration, MigrationCause};
 use ticketrail_client::{Client, Reason};
 
 use self::filter::Filter;
@@ -17,7 +17,6 @@ use crate::exit::{Exit, Failure};
 use crate::output::{self, Format};
 use crate::parse;
 use crate::view::saga_migration::MigrationCard;
-use crate::view::saga_waits::MOVED;
 
 #[derive(Debug, Args)]
 pub(super) struct Migrate {
@@ -38,6 +37,10 @@ pub(super) struct Migrate {
     /// it means --all
     #[arg(long)]
     dry_run: bool,
+    /// Also move sagas with a step or an undo that changes its queue, although a worker of the old queue may have done it. The new
+    /// worker does it again, unless the two share an inbox
+    #[arg(long)]
+    allow_repeats: bool,
     /// For how long to retry sagas that cannot move while a worker holds their message
     #[arg(long, value_parser = parse::duration, value_name = "DURATION", default_value = "1m")]
     wait: Duration,
@@ -116,13 +119,12 @@ impl Migrate {
         if self.dry_run && !card.missed_undos.is_empty() && !card.with_outputs {
             output::say("the outputs of the steps are left out: they need the permission `read`");
         }
-        if !card.attempted_steps.is_empty() {
-            output::say(format!(
-                "`may be done already`: a worker of the old queue has had it. An undo, or a required step from the pivot on, gets stuck \
-                 as {MOVED}. Any other step runs again, so the new worker must recognize its idempotency key"
-            ));
+        if card.has_refused(MigrationCause::MayRepeat) {
+            output::say(
+                "`may_repeat`: complete the work that the old queue's worker has done, then move those sagas with --allow-repeats",
+            );
         }
-        if card.has_leased() {
+        if card.has_refused(MigrationCause::Leased) {
             output::say(match self.dry_run {
                 true => {
                     "`leased` passes when the worker answers; without --dry-run, those sagas are retried for --wait"

@@ -7,7 +7,7 @@ use ticketrail_client::saga::{Saga, SagaDetails, StepDetails, StepState};
 
 use crate::exit::Failure;
 use crate::output::{self, Format, Row};
-use crate::view::saga_waits::{MOVED, RESTORED, stuck_code};
+use crate::view::saga_waits::{RESTORED, stuck_code};
 
 #[derive(Debug, Args)]
 pub(super) struct Selection {
@@ -58,7 +58,7 @@ impl Selection {
             && (self.cause.is_none() || (step.restored && self.has_cause_of(saga)))
     }
 
-    /// Takes out the sagas and steps that a retry must not continue unasked, and says so.
+    /// Takes out the sagas that a retry must not continue unasked, and says so.
     pub(super) fn keep_safe_to_retry(&self, selected: &mut Vec<Selected>) {
         let advice = [
             (Cause::Undone, "the lost cluster has begun to undo them, so cancel them with --force"),
@@ -74,13 +74,6 @@ impl Selection {
             if count > 0 {
                 output::say(format!("sagas left out as {}: {count}; {advice}", cause.as_str()));
             }
-        }
-        let moved = selected.extract_if(.., |step| step.code == MOVED && self.code.is_none()).count();
-        if moved > 0 {
-            output::say(format!(
-                "steps left out as {MOVED}: {moved}; make sure that the old queue's worker has not done them, then retry them with \
-                 --code {MOVED}"
-            ));
         }
     }
 

@@ -1,0 +1,62 @@
+//! Work that a worker of the old queue may have done. The new queue's worker may have another inbox, and would do it again.
+
+use super::Versions;
+use super::follow::queue_of;
+use super::progress::Progress;
+use super::result::MigrationCause::MayRepeat;
+use super::result::Stop;
+use crate::fault::Fault;
+use crate::query::SagaPhase;
+use crate::saga::instance::{Instance, OpenStep};
+use crate::saga::marks::Marks;
+use crate::saga::message;
+use crate::saga::steps::Steps;
+use crate::state::Txn;
+
+/// Refuses a saga that would send such a step or undo to another queue, now or at a retry.
+pub(super) fn check(txn: &mut Txn<'_>, saga: &Instance, versions: &Versions, progress: &Progress) -> Result<(), Stop> {
+    let refuse = |step: u32, what: &str, who: &str| -> Result<(), Stop> {
+        let name = &saga.step(step)?.name;
+        let text = format!(
+            "{what} {name} has another queue in the target, and {who} may have done it; complete it by hand if so. Allow repeats \
+             once you have checked, or if the two workers share an inbox"
+        );
+        Err(MayRepeat.at(name, text))
+    };
+    for open in saga.record.open.iter().filter(|open| !saga.record.is_halted_at(open.at())) {
+        if versions.changed(|old, new| queue_of(old, open.undo) != queue_of(new, open.undo)).has(open.step)
+            && may_be_done(txn, saga, open)?
+        {
+            return refuse(open.step, if open.undo { "the undo of step" } else { "step" }, "a worker of the old one");
+        }
+    }
+    let moved = versions.changed(|old, new| !old.undo.is_empty() && old.undo != new.undo);
+    match (moved & lost_undos(saga, progress)?).iter().next() {
+        Some(step) => refuse(step, "the undo of step", "the cluster before the restore"),
+        None => Ok(()),
+    }
+}
+
+/// Whether a worker may have done an open step or undo.
+fn may_be_done(txn: &mut Txn<'_>, saga: &Instance, open: &OpenStep) -> Result<bool, Fault> {
+    let has_had_other_message = if open.undo {
+        // No mark says what came of an undo that got stuck. Only the timeline says that one was retried.
+        open.stuck || saga.stuck_event(open.at()).is_some() || saga.record.events_dropped > 0
+    } else {
+        saga.marks(txn, open.item)?.unknown.has(open.step)
+    };
+    let found = open.message.map(|place| message::look(txn, &place)).transpose()?;
+    Ok(has_had_other_message || found.is_some_and(|found| found.was_seen()))
+}
+
+/// The steps whose undo the saga may yet send, and an earlier cluster may have run.
+fn lost_undos(saga: &Instance, progress: &Progress) -> Result<Steps, Fault> {
+    if !progress.may_repeat {
+        return Ok(Steps::NONE);
+    }
+    let open: Steps = saga.record.open.iter().filter(|open| open.undo).map(|open| open.step).collect();
+    let to_undo = |marks: Marks| marks.effective().without(marks.undone | marks.given_up);
+    let may_compensate = saga.phase()? == SagaPhase::Compensating || !saga.has_passed_pivot();
+    let done = (to_undo(saga.record.marks()) | progress.in_any_item(to_undo)).filter(|_| may_compensate);
+    Ok(open | done | progress.unsettled(saga))
+}

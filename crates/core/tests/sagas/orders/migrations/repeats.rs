@@ -1,0 +1,104 @@
+//! Work that a worker of the old queue may have done changes its queue only if the operator allows that.
+
+use ticketrail_core::command::Release;
+
+use super::super::marked::ship;
+use super::*;
+
+/// Tries to move `o-1` without allowing repeats. Returns the step for which it is refused, after it has moved it all the same.
+#[track_caller]
+fn may_repeat(world: &mut World, steps: Vec<SagaStep>) -> Result<Option<String>, String> {
+    let command = request(world.store(definition(steps))?, &["o-1"]);
+    let result = results(world, &MigrateSaga { allow_repeats: false, ..command.clone() })?.remove(0);
+    if result.outcome() == MigrationOutcome::Migrated {
+        return Ok(None);
+    }
+    assert_eq!(result.cause, Some(MigrationCause::MayRepeat.into()), "{result:?}");
+    assert_eq!(results(world, &command)?.remove(0).outcome(), MigrationOutcome::Migrated);
+    Ok(Some(result.step))
+}
+
+type Attempt = fn(&mut World, &str, &str) -> Done;
+
+/// What the worker of a queue does with a step that then waits for another attempt.
+const UNANSWERED: [Attempt; 3] = [
+    |world, queue, _| receive(world, queue).and_then(|_| world.pass(90_000)),
+    |world, queue, _| answer(world, queue, &unavailable()),
+    |world, queue, _| answer(world, queue, &Verdict::Release(Release::default())),
+];
+
+/// The same for one that gets stuck, and that an operator may have retried.
+const STUCK: [Attempt; 3] = [
+    |world, queue, _| answer(world, queue, &unavailable()).and_then(|()| answer(world, queue, &rejected())),
+    |world, queue, step| UNANSWERED[2](world, queue, step).and_then(|()| world.pass(86_400_000)),
+    |world, queue, step| STUCK[1](world, queue, step).and_then(|()| retry(world, step).map(drop)),
+];
+
+fn cancelled() -> Result<World, String> {
+    let mut world = paid(vec![pay(), signal("approve")])?;
+    cancel(&mut world)?;
+    Ok(world)
+}
+
+fn refunding() -> Vec<SagaStep> {
+    vec![undone_in("refunds", pay()), signal("approve")]
+}
+
+#[test]
+fn an_undo_that_the_old_worker_may_have_done_does_not_move_unasked() -> Done {
+    assert_eq!(may_repeat(&mut cancelled()?, refunding())?, None);
+    for attempt in UNANSWERED.into_iter().chain(STUCK) {
+        let mut world = cancelled()?;
+        attempt(&mut world, VOID, "pay")?;
+        assert_eq!(may_repeat(&mut world, renumbered(refunding()))?.as_deref(), Some("pay"));
+    }
+    Ok(())
+}
+
+#[test]
+fn nor_does_a_step_on_either_side_of_the_pivot() -> Done {
+    for (steps, attempts) in [
+        (vec![pay(), optional(plain("ship")), pivot()], UNANSWERED.to_vec()),
+        (vec![pay(), ship()], [UNANSWERED, STUCK].concat()),
+        (vec![pay(), pivot(), plain("ship")], [UNANSWERED, STUCK].concat()),
+    ] {
+        let moved =
+            |step: &SagaStep| if step.name == "ship" { in_queue("freight", step.clone()) } else { step.clone() };
+        let target = || steps.iter().map(moved).collect();
+        assert_eq!(may_repeat(&mut paid(steps.clone())?, target())?, None);
+        for attempt in attempts {
+            let mut world = paid(steps.clone())?;
+            attempt(&mut world, "ship", "ship")?;
+            assert_eq!(may_repeat(&mut world, target())?.as_deref(), Some("ship"));
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_step_that_was_rejected_at_once_or_keeps_its_queue_moves() -> Done {
+    let mut world = paid(vec![pay(), pivot(), plain("mail")])?;
+    answer(&mut world, "mail", &rejected())?;
+    assert_eq!(may_repeat(&mut world, vec![pay(), pivot(), in_queue("post", plain("mail"))])?, None);
+
+    let mut world = started(vec![pay(), ship()], ORDER)?;
+    answer(&mut world, PAY, &unavailable())?;
+    assert_eq!(may_repeat(&mut world, vec![pay(), in_queue("freight", ship())])?, None);
+    Ok(())
+}
+
+#[test]
+fn the_lost_cluster_may_have_run_any_undo_that_a_saga_can_still_need() -> Done {
+    let after_restore = |world: World, target| {
+        let mut world = World { is_modelled: false, ..world };
+        world.restore(0)?;
+        may_repeat(&mut world, target)
+    };
+    let order = || vec![pay(), signal("approve")];
+    for world in [started(order(), ORDER)?, paid(order())?, cancelled()?] {
+        assert_eq!(after_restore(world, refunding())?.as_deref(), Some("pay"));
+    }
+    let confirmed = paid(vec![pay(), pivot(), signal("approve")])?;
+    assert_eq!(after_restore(confirmed, vec![undone_in("refunds", pay()), pivot(), signal("approve")])?, None);
+    Ok(())
+}
