@@ -13,6 +13,8 @@ use crate::{Admin, Client, Error};
 
 /// The pause after each request. It is several times as long as a request, so that few calls of other clients meet one.
 const PAUSE: Duration = Duration::from_millis(15);
+/// The ids in one request that is no dry run. Other clients wait for its log entry, so it takes about as long as a commit.
+const IDS_TO_MOVE: usize = 16;
 
 /// Where [`Admin::migrate_sagas`] moves sagas to, and how.
 ///
@@ -98,7 +100,8 @@ impl Admin {
     /// only if that version could have reached its state, and otherwise stays unchanged. It needs the permission `operate`.
     ///
     /// It takes any number of ids, and sends them in [batches](Migration::BATCH). Without ids, it sends nothing. Except in a dry run,
-    /// it pauses after each request to leave the cluster room for other clients, and so moves about 1,000 sagas a second.
+    /// it keeps the batches small and pauses after each to leave the cluster room for other clients. So it moves fewer than 1,000 sagas
+    /// a second.
     ///
     /// ```no_run
     /// # use ticketrail_client::saga::{Migration, MigrationOutcome};
@@ -128,8 +131,9 @@ impl Admin {
         let ids: Vec<String> = ids.into_iter().map(Into::into).collect();
         self.client().require_format(MIGRATIONS_FORMAT, "a migration of sagas").await?;
         let mut results = Vec::with_capacity(ids.len());
+        let size = if migration.request.dry_run { Migration::BATCH } else { IDS_TO_MOVE };
         while results.len() < ids.len() {
-            let batch = &ids[results.len()..ids.len().min(results.len() + Migration::BATCH)];
+            let batch = &ids[results.len()..ids.len().min(results.len() + size)];
             results.extend(migration.send(self.client(), batch).await?.into_iter().map(SagaMigration::from_wire));
             if !migration.request.dry_run {
                 tokio::time::sleep(PAUSE).await;

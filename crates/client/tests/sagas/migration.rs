@@ -32,14 +32,14 @@ async fn ids_go_out_in_batches_that_continue_after_short_answers() {
     assert!(results.iter().all(|result| result.outcome == MigrationOutcome::Migrated && result.cause.is_none()));
 
     let sent = server.desk(|desk| std::mem::take(&mut desk.migrated));
-    assert_eq!(sent.len(), 4);
-    for (request, batch) in sent.iter().zip([0..100, 70..170, 140..230, 210..230]) {
+    assert_eq!(sent.len(), 15);
+    for (request, batch) in sent.iter().zip(ids.chunks(16)) {
         let expected = v1::MigrateSagaRequest {
             request_id: request.request_id.clone(),
             namespace: "shop".into(),
             definition: "order".into(),
             version: 2,
-            ids: ids[batch].to_vec(),
+            ids: batch.to_vec(),
             shadow: true,
             reason: "refunds".into(),
             ..Default::default()
@@ -47,6 +47,11 @@ async fn ids_go_out_in_batches_that_continue_after_short_answers() {
         assert_eq!(*request, expected);
         assert_eq!(sent.iter().filter(|other| other.request_id == request.request_id).count(), 1);
     }
+
+    let checked = client.admin().migrate_sagas(&migration.clone().dry_run(), &ids).await.expect("checked");
+    assert_eq!(checked.iter().map(|result| result.id.clone()).collect::<Vec<_>>(), ids);
+    let sent = server.desk(|desk| std::mem::take(&mut desk.migrated)).into_iter().map(|request| request.ids);
+    assert_eq!(sent.collect::<Vec<_>>(), [0..100, 70..170, 140..230, 210..230].map(|batch| ids[batch].to_vec()));
 
     assert_eq!(client.admin().migrate_sagas(&migration, [""; 0]).await.expect("nothing to do"), []);
     assert_eq!(server.desk(|desk| desk.migrated.len()), 0);
