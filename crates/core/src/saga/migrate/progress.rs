@@ -27,6 +27,8 @@ pub(super) struct Progress {
     pub unanswered: Steps,
     /// The outer and inner steps that may have had an effect.
     pub attempted: Steps,
+    /// The inner steps that it will undo in items which only an earlier cluster may have begun.
+    pub lost_items: Steps,
     /// The items that have begun.
     pub items: Vec<(Item, Marks)>,
 }
@@ -45,7 +47,10 @@ impl Progress {
             saga.graph.all.without(begun).filter(|step| is_restored && saga.definition.step(step).is_some_and(matters));
 
         let items = items(txn, saga)?;
-        let mut attempted = marks.effective() | Steps(record.early).without(marks.failed) | lost;
+        let lists = record.eaches.iter().filter(|each| each.undoes_all && each.begun < each.count);
+        let chains = lists.filter(|each| !marks.given_up.has(each.step)).filter_map(|each| saga.graph.chain(each.step));
+        let lost_items = chains.fold(Steps::NONE, |all, chain| all | chain.all);
+        let mut attempted = marks.effective() | Steps(record.early).without(marks.failed) | lost | lost_items;
         items.iter().for_each(|(_, marks)| attempted |= marks.effective());
         let in_doubt = |marks: Marks| marks.unknown.without(marks.undone | marks.given_up);
         let mut unanswered = items.iter().fold(in_doubt(marks), |all, (_, marks)| all | in_doubt(*marks));
@@ -63,7 +68,7 @@ impl Progress {
             let unfinished = saga.graph.all.without(marks.done);
             unfinished.iter().filter_map(|each| saga.graph.chain(each)).for_each(|chain| attempted |= chain.all);
         }
-        Ok(Self { begun, lost, may_repeat, is_restored, unanswered, attempted, items })
+        Ok(Self { begun, lost, may_repeat, is_restored, unanswered, attempted, lost_items, items })
     }
 
     /// The outer and inner steps of a restored saga that are not done here, and may have ended in any way in the earlier cluster.

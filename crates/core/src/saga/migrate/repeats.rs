@@ -7,34 +7,45 @@ use super::result::MigrationCause::MayRepeat;
 use super::result::Stop;
 use crate::fault::Fault;
 use crate::query::SagaPhase;
+use crate::saga::at::At;
 use crate::saga::instance::{Instance, OpenStep};
 use crate::saga::marks::Marks;
 use crate::saga::message;
 use crate::saga::steps::Steps;
 use crate::state::Txn;
 
+/// How many steps and undos a refusal names.
+const NAMED: usize = 8;
+
 /// Refuses a saga that would send such a step or undo to another queue, now or at a retry.
 pub(super) fn check(txn: &mut Txn<'_>, saga: &Instance, versions: &Versions, progress: &Progress) -> Result<(), Stop> {
-    let refuse = |step: u32, what: &str, who: &str| -> Result<(), Stop> {
-        let name = &saga.step(step)?.name;
-        let text = format!(
-            "{what} {name} has another queue in the target, and {who} may have done it; complete it by hand if so. Allow repeats \
-             once you have checked, or if the two workers share an inbox"
-        );
-        Err(MayRepeat.at(name, text))
-    };
+    let mut found = Vec::new();
     for open in saga.record.open.iter().filter(|open| !saga.record.is_halted_at(open.at())) {
         if versions.changed(|old, new| queue_of(old, open.undo) != queue_of(new, open.undo)).has(open.step)
             && may_be_done(txn, saga, open)?
         {
-            return refuse(open.step, if open.undo { "the undo of step" } else { "step" }, "a worker of the old one");
+            found.push((open.at(), open.undo));
         }
     }
+    let (who, advice) = if found.is_empty() {
+        ("the cluster before the restore", "ask the old queue's worker")
+    } else {
+        ("a worker of the old queue", "complete by hand what it has done")
+    };
     let moved = versions.changed(|old, new| !old.undo.is_empty() && old.undo != new.undo);
-    match (moved & lost_undos(saga, progress)?).iter().next() {
-        Some(step) => refuse(step, "the undo of step", "the cluster before the restore"),
-        None => Ok(()),
+    let lost = (moved & lost_undos(saga, progress)?).iter().map(|step| (At::from(step), true));
+    found.extend(Vec::from_iter(lost.filter(|lost| !found.contains(lost))));
+    let Some((first, _)) = found.first() else { return Ok(()) };
+    let mut names = Vec::new();
+    for (at, undo) in found.iter().take(NAMED) {
+        let name = if at.item.is_some() { saga.name(*at)? } else { saga.step(at.step)?.name.clone() };
+        names.push(if *undo { format!("the undo of {name}") } else { name });
     }
+    let (names, more) = (names.join(", "), if found.len() > NAMED { " and more" } else { "" });
+    let text = format!(
+        "{names}{more} would go to another queue, but {who} may have done that work; {advice}, and then allow repeats"
+    );
+    Err(MayRepeat.at(&saga.step(first.step)?.name, text))
 }
 
 /// Whether a worker may have done an open step or undo.
@@ -58,5 +69,5 @@ fn lost_undos(saga: &Instance, progress: &Progress) -> Result<Steps, Fault> {
     let to_undo = |marks: Marks| marks.effective().without(marks.undone | marks.given_up);
     let may_compensate = saga.phase()? == SagaPhase::Compensating || !saga.has_passed_pivot();
     let done = (to_undo(saga.record.marks()) | progress.in_any_item(to_undo)).filter(|_| may_compensate);
-    Ok(open | done | progress.unsettled(saga))
+    Ok(open | done | progress.lost_items | progress.unsettled(saga))
 }

@@ -2,7 +2,8 @@
 
 use ticketrail_core::command::Release;
 
-use super::super::marked::ship;
+use super::super::marked::{force, ship};
+use super::undos::flags;
 use super::*;
 
 /// Tries to move `o-1` without allowing repeats. Returns the step for which it is refused, after it has moved it all the same.
@@ -100,5 +101,39 @@ fn the_lost_cluster_may_have_run_any_undo_that_a_saga_can_still_need() -> Done {
     }
     let confirmed = paid(vec![pay(), pivot(), signal("approve")])?;
     assert_eq!(after_restore(confirmed, vec![undone_in("refunds", pay()), pivot(), signal("approve")])?, None);
+    Ok(())
+}
+
+#[test]
+fn that_includes_the_undos_of_items_that_only_the_lost_cluster_has_begun() -> Done {
+    let order = |undo| {
+        [vec![signal("approve")], each("lines", "input", vec![undone_in(undo, reserve())]), vec![pay(), ship()]]
+            .concat()
+    };
+    let mut world = World { is_modelled: false, ..started(order(RELEASE), "[1, 2]")? };
+    world.restore(0)?;
+    complete(&mut world, "pay", done(""))?;
+    force(&mut world)?;
+    is_empty(&world, RELEASE);
+    assert_eq!(may_repeat(&mut world, order("putback"))?.as_deref(), Some("reserve"));
+    work_off(&mut world, VOID)?;
+    assert_eq!(flags(&work_off(&mut world, "putback")?), [(true, true); 2]);
+    Ok(())
+}
+
+#[test]
+fn the_refusal_names_each_step_and_item() -> Done {
+    let order = |mail, stock| {
+        let mut lines = each("lines", "input", vec![in_queue(stock, reserve())]);
+        lines[0].after = after(&[]);
+        [vec![in_queue(mail, plain("mail"))], lines].concat()
+    };
+    let mut world = started(order("mail", RESERVE), "[1]")?;
+    for queue in ["mail", RESERVE] {
+        answer(&mut world, queue, &unavailable())?;
+    }
+    let command = request(world.store(definition(order("post", "store")))?, &["o-1"]);
+    let text = results(&mut world, &MigrateSaga { allow_repeats: false, ..command })?.remove(0).text;
+    assert!(text.starts_with("mail, reserve[0] would go to another queue"), "{text}");
     Ok(())
 }
