@@ -27,8 +27,6 @@ pub(super) struct Progress {
     pub unanswered: Steps,
     /// The outer and inner steps that may have had an effect.
     pub attempted: Steps,
-    /// The inner steps that it will undo in items which only an earlier cluster may have begun.
-    pub lost_items: Steps,
     /// The items that have begun.
     pub items: Vec<(Item, Marks)>,
 }
@@ -47,6 +45,7 @@ impl Progress {
             saga.graph.all.without(begun).filter(|step| is_restored && saga.definition.step(step).is_some_and(matters));
 
         let items = items(txn, saga)?;
+        // It will also undo the items of these lists that only an earlier cluster may have begun.
         let lists = record.eaches.iter().filter(|each| each.undoes_all && each.begun < each.count);
         let chains = lists.filter(|each| !marks.given_up.has(each.step)).filter_map(|each| saga.graph.chain(each.step));
         let lost_items = chains.fold(Steps::NONE, |all, chain| all | chain.all);
@@ -68,7 +67,7 @@ impl Progress {
             let unfinished = saga.graph.all.without(marks.done);
             unfinished.iter().filter_map(|each| saga.graph.chain(each)).for_each(|chain| attempted |= chain.all);
         }
-        Ok(Self { begun, lost, may_repeat, is_restored, unanswered, attempted, lost_items, items })
+        Ok(Self { begun, lost, may_repeat, is_restored, unanswered, attempted, items })
     }
 
     /// The outer and inner steps of a restored saga that are not done here, and may have ended in any way in the earlier cluster.

@@ -9,7 +9,6 @@ use crate::fault::Fault;
 use crate::query::SagaPhase;
 use crate::saga::at::At;
 use crate::saga::instance::{Instance, OpenStep};
-use crate::saga::marks::Marks;
 use crate::saga::message;
 use crate::saga::steps::Steps;
 use crate::state::Txn;
@@ -65,9 +64,11 @@ fn lost_undos(saga: &Instance, progress: &Progress) -> Result<Steps, Fault> {
     if !progress.may_repeat {
         return Ok(Steps::NONE);
     }
+    if saga.phase()? == SagaPhase::Compensating || !saga.has_passed_pivot() {
+        // That cluster may have reached any step, however far this one has come.
+        let marks = saga.record.marks();
+        return Ok(Steps::first(saga.definition.steps.len()).without(marks.undone | marks.given_up));
+    }
     let open: Steps = saga.record.open.iter().filter(|open| open.undo).map(|open| open.step).collect();
-    let to_undo = |marks: Marks| marks.effective().without(marks.undone | marks.given_up);
-    let may_compensate = saga.phase()? == SagaPhase::Compensating || !saga.has_passed_pivot();
-    let done = (to_undo(saga.record.marks()) | progress.in_any_item(to_undo)).filter(|_| may_compensate);
-    Ok(open | done | progress.lost_items | progress.unsettled(saga))
+    Ok(open | progress.unsettled(saga))
 }

@@ -122,6 +122,16 @@ fn that_includes_the_undos_of_items_that_only_the_lost_cluster_has_begun() -> Do
 }
 
 #[test]
+fn and_the_undo_of_a_step_that_a_worker_holds_at_a_forced_cancel() -> Done {
+    let mut world = World { is_modelled: false, ..started(vec![pay(), signal("approve")], ORDER)? };
+    world.restore(0)?;
+    receive(&mut world, PAY)?;
+    force(&mut world)?;
+    assert_eq!(may_repeat(&mut world, refunding())?.as_deref(), Some("pay"));
+    Ok(())
+}
+
+#[test]
 fn the_refusal_names_each_step_and_item() -> Done {
     let order = |mail, stock| {
         let mut lines = each("lines", "input", vec![in_queue(stock, reserve())]);
