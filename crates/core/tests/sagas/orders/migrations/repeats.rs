@@ -125,8 +125,10 @@ fn that_includes_the_undos_of_items_that_only_the_lost_cluster_has_begun() -> Do
 fn and_the_undo_of_a_step_that_a_worker_holds_at_a_forced_cancel() -> Done {
     let mut world = World { is_modelled: false, ..started(vec![pay(), signal("approve")], ORDER)? };
     world.restore(0)?;
-    receive(&mut world, PAY)?;
+    let receive = Receive { queues: vec![queue(PAY)], max: 1, lease_ms: 30_000, ..Receive::default() };
+    world.play(Command::Receive(receive))?.map_err(|refusal| format!("{refusal:?}"))?;
     force(&mut world)?;
+    shows(&world, Compensating, "", &[("pay", Live)]);
     assert_eq!(may_repeat(&mut world, refunding())?.as_deref(), Some("pay"));
     Ok(())
 }
