@@ -112,6 +112,11 @@ impl Graph {
     pub(crate) fn after_pivot(&self) -> Steps {
         self.pivot.iter().fold(Steps::NONE, |all, pivot| all | self.behind(pivot))
     }
+
+    /// Whether a step comes after the pivot, or is an inner step of one that does.
+    pub(crate) fn is_after_pivot(&self, step: u32) -> bool {
+        self.after_pivot().has(self.each_of(step).unwrap_or(step))
+    }
 }
 
 fn at(steps: &[Steps], step: u32) -> Steps {

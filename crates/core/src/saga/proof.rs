@@ -47,7 +47,7 @@ pub(crate) struct ProofRecord {
     /// The pauses that may have been closed for lack of proof. They keep their ends.
     #[prost(message, repeated, tag = "8")]
     pauses: Vec<OpenStep>,
-    /// Whether a worker had done one of its steps, it has no check, and no worker has acked a step since the restore.
+    /// Whether it has had no check, and no worker has acked one of its steps since it was marked.
     #[prost(bool, tag = "9")]
     awaits_worker: bool,
 }
@@ -139,11 +139,6 @@ impl Instance {
         let ProofRecord { unsure, pauses, .. } = self.record.proof.take().unwrap_or_default();
         self.record.proof = Some(ProofRecord { unsure, pauses, ..ProofRecord::default() });
         self.send_checks(txn)?;
-        let has_worker = |step: &SagaStep| matches!(step.kind(), StepKind::Queue | StepKind::Each);
-        let worked = self.record.marks().succeeded().filter(|step| self.definition.step(step).is_some_and(has_worker));
-        if let Some(proof) = &mut self.record.proof {
-            proof.awaits_worker = proof.checks.is_empty() && !worked.is_empty();
-        }
         if self.record.checks().is_empty() || is_planted(Bug::OpenStepKept) {
             return Ok(());
         }
@@ -167,7 +162,7 @@ impl Instance {
         self.begin_proof(txn)?;
         if let Some(proof) = &mut self.record.proof {
             (proof.unproven, proof.vouched) = (unproven, vouched);
-            proof.awaits_worker &= awaits_worker;
+            proof.awaits_worker = awaits_worker && proof.checks.is_empty();
         }
         Ok(())
     }
@@ -213,6 +208,18 @@ impl Instance {
         let item = Item { each: step, index };
         let steps = self.marks(txn, Some(item))?.succeeded() & chain.undoable;
         Ok(steps.iter().map(|step| At::inner(step, item)).collect())
+    }
+
+    /// From now on it [needs a worker](Self::awaits_worker), unless it waits for a worker's check anyway. One that only signals take to
+    /// its pivot needs none: they are resent in order with its cancel, and no clock or worker comes between them.
+    pub(crate) fn await_worker(&mut self) {
+        let is_signal = |step: &SagaStep| step.kind() == StepKind::Signal && !step.optional;
+        let is_passive = |step: &SagaStep| is_signal(step) || step.kind() == StepKind::Immediate;
+        let early = self.graph.all.without(self.graph.after_pivot());
+        let has_only_signals = early.iter().all(|step| self.definition.step(step).is_some_and(is_passive));
+        if let Some(proof) = &mut self.record.proof {
+            proof.awaits_worker = proof.checks.is_empty() && !has_only_signals;
+        }
     }
 
     /// Halts it if it could pass its pivot without a worker.

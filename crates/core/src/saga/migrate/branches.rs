@@ -115,7 +115,7 @@ fn check_restored(
         return Err(Restored.at(name, text));
     }
     // The worker of another queue would do the work again. After the pivot, an operator may allow that.
-    let is_early = |step| !saga.graph.after_pivot().has(saga.graph.each_of(step).unwrap_or(step));
+    let is_early = |step| !saga.graph.is_after_pivot(step);
     let moves =
         |old: &SagaStep, new: &SagaStep| old.queue != new.queue || (!old.undo.is_empty() && old.undo != new.undo);
     // An added step replaces nothing that may have run.

@@ -1,5 +1,5 @@
-//! The earlier cluster may have run a saga in any version since the restored moment, and what this cluster has decided since is no
-//! evidence of what that one did. So a definition notes how those versions differ. A saga that is migrated or resent halts for any
+//! The lost cluster may have run a saga in any version since the restored moment. The restored cluster's decisions are no evidence of
+//! the lost cluster's. So a definition notes how those versions differ. A saga that is migrated or resent halts for any
 //! such difference, whatever its own progress. One that can no longer halt is [refused](super::repeats).
 
 use super::{Versions, record};
@@ -45,7 +45,7 @@ impl ChangesSinceRestore {
         let added = Steps::first(target.definition.steps.len()).without(numbers.steps(all));
         record::add_names(&mut self.steps, names(&source.definition, replaced).chain(names(&target.definition, added)));
 
-        let is_late = |step| source.graph.after_pivot().has(source.graph.each_of(step).unwrap_or(step));
+        let is_late = |step| source.graph.is_after_pivot(step);
         let loses_undo = |step| source.definition.step(step).is_some_and(|old| !old.undo.is_empty());
         let other_undo = all.without(versions.changed(|old, new| old.undo == new.undo));
         record::add_names(&mut self.late_steps, names(&source.definition, replaced.filter(is_late)));

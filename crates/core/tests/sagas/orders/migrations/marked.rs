@@ -268,3 +268,33 @@ fn nor_does_a_signal_or_a_pause_that_is_the_pivot_and_no_saga_completes_without_
     }
     Ok(())
 }
+
+#[test]
+fn that_holds_before_a_worker_has_done_any_step() -> Done {
+    let pause = || SagaStep { wait_ms: 5_000, ..step("cool-off", "", "") };
+    for first in [vec![], vec![signal("approve")]] {
+        let steps = [first.clone(), vec![pause(), pivot(), plain("pack")]].concat();
+        let mut world = World { is_modelled: false, ..started(steps, ORDER)? };
+        if !first.is_empty() {
+            complete(&mut world, "approve", done(""))?;
+        }
+        world.restore(0)?;
+        world.pass(6_000)?;
+        is_halted(&world, &pivot().name, HaltCause::Unproven)?;
+        cancel(&mut world)?;
+        force(&mut world)?;
+        is_empty(&world, "pack");
+        assert_eq!(info(&world)?.phase, Compensated);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_saga_that_waits_only_for_signals_passes_its_pivot_on_them() -> Done {
+    let steps = vec![signal("approve"), pivot(), plain("pack")];
+    let mut world = World { is_modelled: false, ..started(steps, ORDER)? };
+    world.restore(0)?;
+    complete(&mut world, "approve", done(""))?;
+    assert_eq!(inbox(&mut world, "pack", &acked(""))?, ["pack"]);
+    Ok(())
+}

@@ -140,3 +140,23 @@ fn the_new_undos_of_items_wait_for_an_operator_too() -> Done {
     assert_eq!(info(&world)?.phase, Compensated);
     Ok(())
 }
+
+#[test]
+fn a_pause_takes_it_to_its_pivot_but_not_past_it_since_its_cancel_may_be_resent_later() -> Done {
+    let pause = SagaStep { wait_ms: 5_000, ..step("cool-off", "", "") };
+    let mut world = restored(vec![pause, pivot(), plain("pack")])?;
+    resend(&mut world)?;
+    world.pass(6_000)?;
+    is_halted(&world, &pivot().name, HaltCause::Unproven)?;
+    is_empty(&world, "pack");
+    Ok(())
+}
+
+#[test]
+fn it_passes_a_pivot_that_follows_its_start_at_once() -> Done {
+    let mut world = restored(vec![pivot(), plain("pack")])?;
+    resend(&mut world)?;
+    assert_eq!(inbox(&mut world, "pack", &acked(""))?, ["pack"]);
+    assert_eq!(info(&world)?.phase, Completed);
+    Ok(())
+}
