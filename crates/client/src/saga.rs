@@ -47,6 +47,7 @@ mod owner;
 mod participant;
 mod preview;
 mod start;
+mod unreached;
 mod wait;
 
 use ticketrail_proto::v1;
@@ -71,6 +72,8 @@ pub use self::participant::Participant;
 pub use self::preview::StepPreview;
 pub(crate) use self::start::check_format as check_start_format;
 pub use self::start::{StartCall, Started};
+#[doc(hidden)]
+pub use self::unreached::Unreached;
 pub use self::wait::WaitCall;
 use crate::Client;
 

@@ -1,10 +1,11 @@
 //! What a person must know of this very queue or saga before an action, as `rail` says it too.
 
+use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use maud::{Markup, html};
 use ticketrail_client::Error;
-use ticketrail_client::saga::{SagaDetails, StepState};
+use ticketrail_client::saga::{SagaDetails, StepState, Unreached};
 
 use super::{Object, Verb};
 use crate::graph::{Plan, plan};
@@ -59,8 +60,7 @@ async fn of_saga(look: &Look, verb: Verb, object: &Object) -> Result<(Markup, St
     let step = saga.step(&object.step).filter(|_| is_of_step);
     let items = step.and_then(|step| step.items.as_ref()).filter(|_| !object.undo.is_empty());
     let warning = if verb == Verb::UndoSaga {
-        let steps = unreached(&saga, &saga::read_plan(look, &saga).await?);
-        (!steps.is_empty()).then(|| not_undone(&steps))
+        of_unreached(&unreached(&saga, &saga::read_plan(look, &saga).await?))
     } else if let Some(items) = items {
         Some(html! {
             strong { "This gives up the undos of all remaining items" } ", including those that are not stuck. Undone so far: "
@@ -83,27 +83,28 @@ async fn of_saga(look: &Look, verb: Verb, object: &Object) -> Result<(Markup, St
 }
 
 /// The steps with an undo that a marked saga has not reached. The lost cluster may have done them.
-pub(crate) fn unreached(saga: &SagaDetails, plan: &[Plan]) -> Vec<String> {
-    let has_undo = |name: &str| {
-        let known = plan.iter().filter(|step| step.name == name);
-        known.flat_map(|step| step.inner.iter().chain([step])).any(|step| !step.undo.is_empty())
-    };
-    // A step at which the saga has halted may never have had a message.
-    let has_begun =
-        |name: &str| saga.events.iter().any(|event| event.step == name && event.event_type == "step_started");
-    let steps = saga.steps.iter().filter(|step| saga.marked && has_undo(&step.name));
-    // With this cause, the server takes all but lists for unknown, and so undoes them.
-    let is_list = |name: &str| plan.iter().any(|step| step.name == name && !step.inner.is_empty());
-    let steps = steps.filter(|step| saga.halted_by.as_deref() != Some("undone") || is_list(&step.name));
-    let steps = steps
-        .filter(|step| step.state == StepState::Pending || (step.state == StepState::Stuck && !has_begun(&step.name)));
-    steps.map(|step| step.name.clone()).collect()
+pub(crate) fn unreached(saga: &SagaDetails, plan: &[Plan]) -> Unreached {
+    Unreached::of(saga, |name| {
+        let step = plan.iter().find(|step| step.name == name)?;
+        step.inner.iter().chain([step]).any(|step| !step.undo.is_empty()).then_some(!step.inner.is_empty())
+    })
 }
 
-pub(crate) fn not_undone(steps: &[String]) -> Markup {
-    html! {
-        "These steps are not reached, and will not be undone: " strong { (steps.join(", ")) }
-        ". If the lost cluster has done one, first mark it as done, step by step. "
-        "From format 12 on, the items of a list are undone all the same, unless it is in the output of a step that is not done."
-    }
+/// What a cancel by force does with these steps, if there are any.
+pub(crate) fn of_unreached(steps: &Unreached) -> Option<Markup> {
+    let list = |names: &BTreeSet<String>| Vec::from_iter(names.iter().map(String::as_str)).join(", ");
+    (*steps != Unreached::default()).then(|| {
+        html! {
+            @if !steps.undone.is_empty() {
+                "A saga that is halted as undone also sends the undos of steps that it has not reached: "
+                strong { (list(&steps.undone)) }
+                ". If one was made up for by hand, first create and pause its undo's queue, and then mark that undo as done. "
+            }
+            @if !steps.kept.is_empty() {
+                "These steps are not reached, and will not be undone: " strong { (list(&steps.kept)) }
+                ". If the lost cluster has done one, first mark it as done, step by step. "
+                "From format 12 on, the items of a list are undone all the same, unless it is in the output of a step that is not done."
+            }
+        }
+    })
 }

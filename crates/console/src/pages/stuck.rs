@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use futures::StreamExt as _;
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_client::saga::{SagaDetails, SagaInfo, StepDetails, StepState};
+use ticketrail_client::saga::{SagaDetails, SagaInfo, StepDetails, StepState, Unreached};
 use ticketrail_client::{Error, Reason};
 
 use super::migrate;
@@ -61,8 +61,8 @@ struct Stuck {
     /// Whether a migration has mended its condition or its path.
     asks_again: bool,
     can_be_cancelled: bool,
-    /// The steps that a cancel by force would leave as they are.
-    unreached: Vec<String>,
+    /// The steps with an undo that its saga has not reached.
+    unreached: Unreached,
 }
 
 /// The stuck steps of the sagas that were read.

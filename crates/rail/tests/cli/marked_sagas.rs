@@ -175,6 +175,8 @@ fn a_cancel_by_force_says_that_an_undone_saga_undoes_what_it_has_not_reached() {
     rail(&server, &format!("msg nack {token} --permanent --code STEP_UNDONE")).ends(0);
     let asked = rail(&server, "saga cancel order o-1 --force --reason undone").ends(2).says("has not reached: pay.");
     assert!(!asked.stderr.contains("will not be undone"), "{}", asked.stderr);
+    let page = console(&server, "GET /do/undo-saga?name=order&id=o-1", "");
+    assert!(page.contains("has not reached: <strong>pay</strong>") && !page.contains("will not be undone"), "{page}");
     rail(&server, "saga cancel order o-1 --force --yes --reason undone").ends(0);
     assert_eq!(states(&server, "order o-1").split(' ').nth(2), Some("undoing"));
 }

@@ -13,6 +13,7 @@ use futures::StreamExt as _;
 use maud::{Markup, html};
 use serde::Deserialize;
 use ticketrail_client::command_line::option;
+use ticketrail_client::saga::Unreached;
 
 use super::{AT_ONCE, Cause, Groups, Stuck};
 use crate::Console;
@@ -100,7 +101,8 @@ impl Batch {
 
     fn warnings(&self) -> Markup {
         let in_doubt = self.steps.iter().filter(|step| step.is_in_doubt).count() as u64;
-        let unreached: BTreeSet<&String> = self.steps.iter().flat_map(|step| &step.unreached).collect();
+        let mut unreached = Unreached::default();
+        self.steps.iter().for_each(|step| unreached.add(&step.unreached));
         html! {
             @if self.verb == Verb::GiveUpStep && in_doubt > 0 {
                 div.notice.bad role="alert" {
@@ -108,8 +110,8 @@ impl Batch {
                     ", such as charging a card. Check each with the system that it calls."
                 }
             }
-            @if self.verb == Verb::UndoSaga && !unreached.is_empty() {
-                div.notice.bad role="alert" { (warnings::not_undone(&unreached.into_iter().cloned().collect::<Vec<_>>())) }
+            @if let Some(warning) = warnings::of_unreached(&unreached).filter(|_| self.verb == Verb::UndoSaga) {
+                div.notice.bad role="alert" { (warning) }
             }
         }
     }

@@ -132,8 +132,7 @@ async fn line(look: &Look, choice: &Choice, row: Row, was_stuck: bool) -> (Line,
 fn targets(look: &Look, verb: Verb, chosen: &Object, saga: &SagaDetails, plan: &[Plan]) -> Vec<Target> {
     if matches!(verb, Verb::CancelSaga | Verb::UndoSaga) {
         let fits = if verb == Verb::UndoSaga { saga.marked } else { saga.deadline.is_some() && !saga.marked };
-        let unreached = warnings::unreached(saga, plan);
-        let warning = (!unreached.is_empty()).then(|| warnings::not_undone(&unreached));
+        let warning = warnings::of_unreached(&warnings::unreached(saga, plan));
         let target = Target { object: chosen.clone(), since: Some(saga.started_at), warning };
         return if fits && saga.phase == Phase::Running { vec![target] } else { Vec::new() };
     }

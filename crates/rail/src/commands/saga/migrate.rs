@@ -110,8 +110,8 @@ impl Migrate {
     /// This may repeat a migration that a restore has lost, whose sagas are now in earlier states or have yet to start.
     async fn allow_for_restore(&self, client: &Client) -> Result<(), Failure> {
         let (admin, migration) = (client.admin(), Migration::new(&self.definition, self.to));
-        let is_restored = admin.announce_migration(&migration.clone().dry_run()).await?.recently_restored;
-        if is_restored && self.filter.reads_state() && !self.filter.is_for_ended() {
+        let can_miss = self.filter.reads_state() && !self.filter.is_for_ended();
+        if can_miss && admin.announce_migration(&migration.clone().dry_run()).await?.recently_restored {
             return Err(Failure::new(
                 Exit::Conflict,
                 "expected --all, --from or ids: the cluster was restored in the last 7 days, so a filter can miss sagas that the lost \

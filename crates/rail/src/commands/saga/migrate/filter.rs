@@ -61,9 +61,9 @@ impl Filter {
             let what = format!("expected two versions, but --from and --to are both {to}");
             return Err(Failure::usage(what, "give the version that the sagas have now to --from"));
         }
-        match self.phase.map(Phase::from) {
-            Some(phase) if phase.is_final() && !dry_run => Err(Failure::usage(
-                format!("expected unfinished sagas, but those that are {} have ended", phase.as_str()),
+        match self.phase {
+            Some(phase) if self.is_for_ended() && !dry_run => Err(Failure::usage(
+                format!("expected unfinished sagas, but those that are {} have ended", Phase::from(phase).as_str()),
                 "add --dry-run to list the undos that they have missed",
             )),
             Some(_) | None => Ok(()),
