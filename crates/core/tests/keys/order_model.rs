@@ -1,4 +1,4 @@
-//! The reference model of "Later steps first" in docs/reference/queue-rules.md, beside random sagas that share queues.
+//! The reference model of "Later steps first" in docs/semantics.md, beside random sagas that share queues.
 //!
 //! It predicts the queue and the rank of each delivery. It leaves open which key is next out of line, and whether a new or a returned
 //! first step is next.
