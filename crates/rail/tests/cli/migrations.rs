@@ -97,7 +97,7 @@ fn the_script_of_that_page_repays_each_order_with_its_own_output_or_stops() {
         .says("permission read");
     repay(&missed, "o-9\no-0\n").ends(1).says("o-9 is not on the list");
     for _ in 0..2 {
-        repay(&missed, "o-0\r\no-1\r\n\r\no-2\no-3").ends(0);
+        repay(&missed, "o-0\r\no-1\r\n\r\no-2\no-3").ends(0).says("o-3 has no output");
     }
     for (number, output) in outputs.iter().enumerate() {
         // Only the same input makes a second start a duplicate.
