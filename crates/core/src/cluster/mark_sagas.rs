@@ -88,7 +88,6 @@ fn mark(txn: &mut Txn<'_>, mut saga: Instance) -> Result<MarkedSaga, Fault> {
         saga.pass_deadline(txn)?;
     }
     saga.begin_proof(txn)?;
-    saga.await_worker();
     for open in saga.record.open.clone() {
         saga.screen_pivot(txn, open.at())?;
     }

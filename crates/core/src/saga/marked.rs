@@ -201,9 +201,10 @@ impl Instance {
             HaltCause::Deadline => format!("the deadline has passed, {doubt}; {advice}"),
             HaltCause::Cancelled => format!("the saga was cancelled, {doubt}; {advice}"),
             HaltCause::Failure => format!("a step has failed, {doubt}; {advice}"),
-            HaltCause::Unproven => {
-                format!("a done step is unproven, and may have been undone before the restore; {advice}")
-            }
+            HaltCause::Unproven => format!(
+                "a done step is unproven, or no worker has acked one yet: the saga may have been undone or cancelled before the \
+                 restore; {advice}"
+            ),
             HaltCause::Migrated => format!(
                 "a new version has changed {}, and its workers may not know what was done or undone before the restore; ask the \
                  workers of the old version, then retry it or cancel it by force",

@@ -11,7 +11,7 @@ use crate::planted::{Bug, is_planted};
 use crate::query::{HaltCause, SagaEventKind, SagaPhase};
 use crate::saga::at::{At, Item};
 use crate::saga::clock;
-use crate::saga::definition::{SagaStep, StepKind};
+use crate::saga::definition::StepKind;
 use crate::saga::instance::{Instance, OpenStep, SagaRecord};
 use crate::saga::lost_steps::STEP_UNDONE;
 use crate::saga::message::{self, Work};
@@ -139,6 +139,8 @@ impl Instance {
         let ProofRecord { unsure, pauses, .. } = self.record.proof.take().unwrap_or_default();
         self.record.proof = Some(ProofRecord { unsure, pauses, ..ProofRecord::default() });
         self.send_checks(txn)?;
+        let awaits_worker = self.record.checks().is_empty() && self.waits_before_pivot();
+        self.record.proof.iter_mut().for_each(|proof| proof.awaits_worker = awaits_worker);
         if self.record.checks().is_empty() || is_planted(Bug::OpenStepKept) {
             return Ok(());
         }
@@ -162,7 +164,7 @@ impl Instance {
         self.begin_proof(txn)?;
         if let Some(proof) = &mut self.record.proof {
             (proof.unproven, proof.vouched) = (unproven, vouched);
-            proof.awaits_worker = awaits_worker && proof.checks.is_empty();
+            proof.awaits_worker &= awaits_worker;
         }
         Ok(())
     }
@@ -210,16 +212,10 @@ impl Instance {
         Ok(steps.iter().map(|step| At::inner(step, item)).collect())
     }
 
-    /// From now on it [needs a worker](Self::awaits_worker), unless it waits for a worker's check anyway. One that only signals take to
-    /// its pivot needs none: they are resent in order with its cancel, and no clock or worker comes between them.
-    pub(crate) fn await_worker(&mut self) {
-        let is_signal = |step: &SagaStep| step.kind() == StepKind::Signal && !step.optional;
-        let is_passive = |step: &SagaStep| is_signal(step) || step.kind() == StepKind::Immediate;
+    /// Whether a cancel can come between its start and its pivot.
+    fn waits_before_pivot(&self) -> bool {
         let early = self.graph.all.without(self.graph.after_pivot());
-        let has_only_signals = early.iter().all(|step| self.definition.step(step).is_some_and(is_passive));
-        if let Some(proof) = &mut self.record.proof {
-            proof.awaits_worker = proof.checks.is_empty() && !has_only_signals;
-        }
+        early.iter().filter_map(|step| self.definition.step(step)).any(|step| step.kind() != StepKind::Immediate)
     }
 
     /// Halts it if it could pass its pivot without a worker.

@@ -143,8 +143,6 @@ pub(crate) fn run(
     }
     saga.follow_changes(txn, changes)?;
     saga.advance(txn)?;
-    // Only now: no lost cancel can have come between a start and what happens at once.
-    saga.await_worker();
     let (phase, version) = (saga.record.phase, saga.record.version);
     saga.save(txn)?;
     Ok(SagaStarted { already_started: false, phase, version })

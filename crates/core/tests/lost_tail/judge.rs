@@ -25,7 +25,8 @@ pub(super) enum Rule {
     Listed,
     /// No saga completes unasked without an optional step that a lost cluster has refunded.
     RefundIsSeen,
-    /// Where all workers have inboxes and answer, nobody is asked for proof, unless a payment depends on an optional step without an undo.
+    /// Where all workers have inboxes and answer, nobody is asked for proof, unless a payment depends on an optional step without an undo,
+    /// or the first step is the pivot, and a signal.
     InboxesSuffice,
     /// Each saga ends, and completes exactly if its order has shipped.
     EndsAsInLedger,
@@ -34,6 +35,11 @@ pub(super) enum Rule {
 impl Story {
     fn has_step(&self, name: &str) -> bool {
         self.definition.steps.iter().any(|step| step.name == name)
+    }
+
+    /// Its signal could overtake a cancel that has yet to be resent, and no inbox can say otherwise.
+    fn begins_with_signal_pivot(&self) -> bool {
+        self.definition.steps.first().is_some_and(|step| step.signal && step.pivot)
     }
 
     /// Whether an earlier step chooses between the two ways to pay.
@@ -70,7 +76,10 @@ impl Story {
                 step.optional || account.stands()
             }
         });
-        let can_prove = inboxes == Inboxes::All && !self.has_later_faults && !self.has_step(QUOTE);
+        let can_prove = inboxes == Inboxes::All
+            && !self.has_later_faults
+            && !self.has_step(QUOTE)
+            && !self.begins_with_signal_pivot();
         let rules = [
             (Rule::ShippedIsPaid, !has_shipped || is_paid),
             (Rule::ChargedOnce, payments <= 1 && self.accounts().all(|(_, account)| account.charges <= 1)),

@@ -290,11 +290,13 @@ fn that_holds_before_a_worker_has_done_any_step() -> Done {
 }
 
 #[test]
-fn a_saga_that_waits_only_for_signals_passes_its_pivot_on_them() -> Done {
+fn a_signal_may_overtake_a_lost_cancel_so_it_takes_no_saga_past_its_pivot() -> Done {
     let steps = vec![signal("approve"), pivot(), plain("pack")];
     let mut world = World { is_modelled: false, ..started(steps, ORDER)? };
     world.restore(0)?;
     complete(&mut world, "approve", done(""))?;
+    is_halted(&world, &pivot().name, HaltCause::Unproven)?;
+    retry(&mut world, &pivot().name)?;
     assert_eq!(inbox(&mut world, "pack", &acked(""))?, ["pack"]);
     Ok(())
 }

@@ -144,11 +144,21 @@ fn the_new_undos_of_items_wait_for_an_operator_too() -> Done {
 #[test]
 fn a_pause_takes_it_to_its_pivot_but_not_past_it_since_its_cancel_may_be_resent_later() -> Done {
     let pause = SagaStep { wait_ms: 5_000, ..step("cool-off", "", "") };
-    let mut world = restored(vec![pause, pivot(), plain("pack")])?;
-    resend(&mut world)?;
-    world.pass(6_000)?;
-    is_halted(&world, &pivot().name, HaltCause::Unproven)?;
-    is_empty(&world, "pack");
+    // It has ended during the outage.
+    let past = SagaStep { wait_until: "input.at".into(), ..step("cool-off", "", "") };
+    for pause in [pause, past] {
+        for (steps, stuck) in [
+            (vec![pause.clone(), pivot()], pivot().name),
+            (vec![SagaStep { pivot: true, ..pause.clone() }], pause.name),
+        ] {
+            let mut world = restored([steps, vec![plain("pack")]].concat())?;
+            let (input, headers) = (r#"{"at":"1970-01-01T00:00:01Z"}"#, [(RESENT_HEADER.into(), "true".into())].into());
+            change(&mut world, SagaVerb::Start(StartSaga { input: input.into(), headers, ..StartSaga::default() }))?;
+            world.pass(6_000)?;
+            is_halted(&world, &stuck, HaltCause::Unproven)?;
+            is_empty(&world, "pack");
+        }
+    }
     Ok(())
 }
 
