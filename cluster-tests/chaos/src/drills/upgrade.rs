@@ -73,28 +73,8 @@ fn rolling(scene: &mut Scene) -> anyhow::Result<()> {
             kill_leader(scene)?;
             sagas.until_more(5)?;
             if program.is_empty() && at == 1 {
-                if is_older {
-                    // An old leader takes its own format for the newest, so the refusal is that of `rail`.
-                    let old = if has_orders && scene.world.cluster.leader()?.at == 2 {
-                        format!("the node that answered knows only format {kept}")
-                    } else {
-                        format!("({}) runs", scene.world.name(2))
-                    };
-                    refused("finalizing beside an old node", &scene.world.cluster.rail(0, &FINALIZE)?, &old)?;
-                }
-                // A node that still catches up cannot tell the format.
-                scene.world.cluster.until_level_under_load()?;
-                (0..2).try_for_each(|at| features::giving_up_needs_finalizing(&url(scene, at)?, has_give_up))?;
-                if has_orders {
-                    if is_older {
-                        let output = scene.world.cluster.rail(2, &FINALIZE)?;
-                        refused("finalizing through an old node", &output, "expected every member to be")?;
-                    }
-                    (0..3).try_for_each(|at| features::node_stores_conditions(&url(scene, at)?))?;
-                } else {
-                    features::node_refuses_conditions(&url(scene, 0)?)?;
-                    features::node_refuses_conditions(&url(scene, 1)?)?;
-                    features::sdk_refuses_conditions(&url(scene, 2)?)?;
+                for leader in [2, 0] {
+                    check_beside_an_old_node(scene, kept, leader)?;
                 }
             }
         }
@@ -137,6 +117,36 @@ fn rolling(scene: &mut Scene) -> anyhow::Result<()> {
     scene.nemesis.demand(REPLACED, 9)?;
     scene.nemesis.demand(KILLED, 10)?;
     scene.finish()
+}
+
+/// Nodes 0 and 1 are upgraded, and node 2 is not. They must answer the same whichever leads.
+fn check_beside_an_old_node(scene: &Scene, kept: u64, leader: usize) -> anyhow::Result<()> {
+    let cluster = &scene.world.cluster;
+    let (has_orders, is_older) = (kept >= ORDERS_FORMAT, kept < features::NEWEST_FORMAT);
+    // A node that still catches up can neither lead nor tell the format.
+    cluster.until_level_under_load()?;
+    let moved = cluster.rail(cluster.leader()?.at, &["cluster", "transfer-leader", scene.world.name(leader)])?;
+    succeeded("moving the leadership", &moved)?;
+    cluster.until("the chosen leader", |cluster| Ok(cluster.leader_now().filter(|now| now.at == leader)))?;
+    cluster.until_level_under_load()?;
+    // A hint is probed in the background, so with hints either this node or the leader might answer.
+    let finalize = |at| cluster.rail(at, &[&FINALIZE[..], &["--follow-hints", "false"]].concat());
+    if is_older {
+        refused("finalizing beside an old node", &finalize(0)?, &format!("({}) runs", scene.world.name(2)))?;
+    }
+    (0..2).try_for_each(|at| features::giving_up_needs_finalizing(&url(scene, at)?, kept >= GIVE_UP_FORMAT))?;
+    if has_orders {
+        if is_older {
+            // An old node takes its own format for the newest, so the refusal is that of `rail`.
+            let old = format!("the node that answered knows only format {kept}");
+            refused("finalizing through an old node", &finalize(2)?, &old)?;
+        }
+        (0..3).try_for_each(|at| features::node_stores_conditions(&url(scene, at)?))
+    } else {
+        features::node_refuses_conditions(&url(scene, 0)?)?;
+        features::node_refuses_conditions(&url(scene, 1)?)?;
+        features::sdk_refuses_conditions(&url(scene, 2)?)
+    }
 }
 
 fn stopped(scene: &mut Scene) -> anyhow::Result<()> {
