@@ -22,6 +22,7 @@ from django.utils import timezone
 
 from shop.models import LedgerEntry
 from support import stats
+from ticketrail_client import Queue
 from ticketrail_client.django import _databases, _workers, get_client
 from ticketrail_client.django.backend import _priority
 from ticketrail_client.django.testing import running_server
@@ -197,7 +198,9 @@ def test_a_view_enqueues_with_atomic_requests_in_any_order(node: Server, monkeyp
     ("options", "problems"),
     [
         ({"TIMEOUT": timedelta(minutes=1), "CONCURRENCY": 2, "LEASE": 5, "DRAIN": 1, "NAME": "b", "REUSE_THREADS": True}, []),
-        ({"TIMEOUT": 5}, ["ticketrail.E003"]),
+        ({"TIMEOUT": 5}, ["ticketrail.W002"]),
+        ({}, ["ticketrail.W002"]),
+        ({"TIMEOUT": 60, "TRANSACTION": True}, ["ticketrail.E003"]),
     ],
 )
 def test_only_options_that_change_a_result_are_compared(settings: Any, options: dict[str, object], problems: list[str]) -> None:
@@ -206,6 +209,15 @@ def test_only_options_that_change_a_result_are_compared(settings: Any, options: 
         "twin": {"BACKEND": settings.BACKEND, "OPTIONS": options},
     }
     assert [problem.id for problem in checks.run_checks()] == problems
+
+
+def test_a_shared_queue_gets_the_longest_timeout(settings: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+    settings.TASKS = {
+        "default": {"BACKEND": settings.BACKEND, "QUEUES": ["default", "mail"], "OPTIONS": {"TIMEOUT": 5}},
+        "twin": {"BACKEND": settings.BACKEND, "OPTIONS": {"TIMEOUT": 600}},
+    }
+    monkeypatch.setattr(Queue, "worker", lambda queue, _handler, **options: (queue.name, options["timeout"]))
+    assert _workers.of_project()[-3:] == [("default", 600), ("mail", 5), ("default", 600)]
 
 
 def test_a_default_timeout_equals_the_same_explicit_one(settings: Any) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import math
 from datetime import timedelta
 from typing import Any
 
@@ -18,12 +19,21 @@ from .._worker import BaseWorker
 from ._project import configured, imported
 
 
-def _deciding_options(backend: Any) -> tuple[bool, object]:
-    """Those that can change the result of a task."""
-    in_transaction, timeout = bool(backend.options.get("TRANSACTION")), backend.options.get("TIMEOUT")
-    if timeout is None and in_transaction:
-        timeout = INBOX_TIMEOUT
-    return in_transaction, timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
+def _in_transaction(backend: Any) -> bool:
+    return bool(backend.options.get("TRANSACTION"))
+
+
+def _timeout(backend: Any) -> Any:
+    """In seconds, or infinite."""
+    timeout = backend.options.get("TIMEOUT")
+    if timeout is None:
+        timeout = INBOX_TIMEOUT if _in_transaction(backend) else math.inf
+    return timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
+
+
+def _most_patient(backends: list[Any], queue: str) -> Any:
+    """The backend whose TIMEOUT holds in a queue. A worker takes any task from it, and must not cut off another backend's."""
+    return max((backend for backend in backends if queue in backend.queues), key=_timeout)
 
 
 def _task_backends() -> list[Any]:
@@ -33,9 +43,9 @@ def _task_backends() -> list[Any]:
     backends = [kind(alias, entries[alias]) for alias, kind in kinds.items() if hasattr(kind, "_ticketrail_workers")]
     for one, other in itertools.combinations(backends, 2):
         shared = set(one.queues) & set(other.queues)
-        if shared and _deciding_options(one) != _deciding_options(other):
+        if shared and _in_transaction(one) != _in_transaction(other):
             raise ImproperlyConfigured(
-                f"expected the same TRANSACTION and TIMEOUT for {one.alias!r} and {other.alias!r} in TASKS, since the workers of "
+                f"expected the same TRANSACTION for {one.alias!r} and {other.alias!r} in TASKS, since the workers of "
                 f"both take any task from the queue {min(shared)!r}, but they differ; give each backend QUEUES of its own"
             )
     return backends
@@ -43,20 +53,30 @@ def _task_backends() -> list[Any]:
 
 def check_task_backends(**_: object) -> list[Any]:
     try:
-        _task_backends()
+        backends = _task_backends()
     except (ImportError, KeyError):
         # Django reports a backend that it cannot load, if the project uses it.
         return []
     except ImproperlyConfigured as error:
         return [checks.Error(str(error), id="ticketrail.E003")]
-    return []
+    return [
+        checks.Warning(
+            f"tasks of {backend.alias!r} in the queue {queue!r} get the longer TIMEOUT of {patient.alias!r}, which shares it",
+            hint="Give each backend QUEUES of its own.",
+            id="ticketrail.W002",
+        )
+        for backend in backends
+        for queue in sorted(backend.queues)
+        if _timeout(patient := _most_patient(backends, queue)) != _timeout(backend)
+    ]
 
 
 def of_project() -> list[BaseWorker]:
     named = configured().get("WORKERS")
     workers = [] if named is None else workers_in(imported(named), "TICKETRAIL['WORKERS']")
-    for backend in _task_backends():
-        workers += backend._ticketrail_workers()
+    backends = _task_backends()
+    for backend in backends:
+        workers += backend._ticketrail_workers({queue: _most_patient(backends, queue) for queue in backend.queues})
     if not workers:
         raise ImproperlyConfigured("expected workers in TICKETRAIL['WORKERS'], or a backend of Ticketrail in TASKS, but got none")
     return workers

@@ -109,10 +109,14 @@ class TaskBackend(_BaseTaskBackend):
             worker_ids=[],
         )
 
-    def _ticketrail_workers(self) -> list[Worker]:
-        options: Any = {name.lower(): value for name, value in self.options.items()}
+    def _ticketrail_workers(self, timeout_of: Mapping[str, TaskBackend]) -> list[Worker]:
+        """`timeout_of` has the backend whose TIMEOUT holds in each queue."""
+        options: Any = {name.lower(): value for name, value in self.options.items() if name != "TIMEOUT"}
         inbox = DjangoInbox() if options.pop("transaction", False) else None
-        return [get_client().queue(name).worker(self._handle, inbox=inbox, **options) for name in sorted(self.queues)]
+        return [
+            get_client().queue(name).worker(self._handle, inbox=inbox, timeout=timeout_of[name].options.get("TIMEOUT"), **options)
+            for name in sorted(self.queues)
+        ]
 
     def _received(self, body: bytes, message: Task) -> Any:
         try:
@@ -124,7 +128,7 @@ class TaskBackend(_BaseTaskBackend):
         # An ImportError is a retry: during a deployment, another worker may have the task already.
         if not isinstance(task := import_string(path), _base.Task):
             raise PermanentError("DECODE", f"expected a task at {path}, but it is a {type(task).__name__}")
-        # Backends that share a queue have the same TRANSACTION and TIMEOUT, so any of their workers may run it.
+        # Backends that share a queue have the same TRANSACTION and get the same TIMEOUT, so any of their workers may run it.
         sharing = [alias for alias, entry in settings.TASKS.items() if message.queue in entry.get("QUEUES", ["default"])]
         backend = sent["backend"] if sent.get("backend") in sharing else self.alias
         return self._result(task.using(backend=backend, queue_name=message.queue, priority=priority), *fields)
