@@ -2,6 +2,7 @@
 
 mod home;
 mod install;
+pub(crate) mod locks;
 mod resend;
 mod status;
 mod waiting;

@@ -49,6 +49,7 @@ use ticketrail_conninfo::Conninfo;
 pub use ticketrail_conninfo::variable;
 
 use self::database::Database;
+pub use self::database::locks::Locks;
 pub use self::error::Error;
 pub use self::relay::{Counts, Relay};
 
@@ -138,6 +139,14 @@ impl Outbox {
     pub async fn install(&self, shards: Option<u8>) -> Result<Installed, Error> {
         let schema = schema(shards.unwrap_or(1))?;
         Database::open(&self.conninfo).await?.install(&schema, shards).await
+    }
+
+    /// When writers lock their aggregates. With `wanted`, this changes it first, unless the outbox has yet to be upgraded.
+    ///
+    /// # Errors
+    /// As for [`Outbox::status`], or if this role does not own the outbox.
+    pub async fn locks(&self, wanted: Option<Locks>) -> Result<Locks, Error> {
+        Database::open(&self.conninfo).await?.locks(wanted).await
     }
 
     /// Lets the next relay decide anew where the rows of this database go. Until then, only the place of the first relay will do.

@@ -28,7 +28,7 @@ const BACKOFF: Duration = Duration::from_millis(250);
 const BACKOFF_CAP: Duration = Duration::from_secs(5);
 /// What a relay says of the table of an earlier release.
 const OUTDATED: &str = "the table ticketrail_outbox is that of an earlier release, whose locks can make writers deadlock; \
-                        run `rail outbox install` as its owner";
+                        run `rail outbox install` as its owner, which says how to change them";
 /// How long the commit on its way may take after the relay was asked to stop. The next holder finds out what became of
 /// it.
 const DRAIN: Duration = Duration::from_secs(10);

@@ -1,8 +1,12 @@
 //! The locks that a transaction takes at its commit: they order its rows, and make no transaction fail.
 
+use ticketrail_outbox::Locks;
 use ticketrail_poll::until_async;
 use ticketrail_postgres::Database;
 use tokio_postgres::Client;
+use tokio_postgres::error::SqlState;
+
+use crate::schema::RELEASED;
 
 const WAITING: &str = "SELECT count(*) FROM pg_locks WHERE NOT granted";
 
@@ -158,4 +162,39 @@ async fn two_transactions_may_write_more_aggregates_than_postgres_has_locks() {
         [count(&look, "SELECT count(*) FROM ticketrail_outbox").await, count(&look, accounted).await],
         [21_000; 2]
     );
+}
+
+/// Whether a second writer of an aggregate waits for an open transaction.
+async fn is_locked_at_call(first: &Client, second: &Client) -> bool {
+    run(first, &["BEGIN;", &send("'a'", "first")].concat()).await;
+    let result = second.batch_execute(&["SET lock_timeout = 50;", &send("'a'", "second")].concat()).await;
+    run(first, "COMMIT").await;
+    result.inspect_err(|error| assert_eq!(error.code(), Some(&SqlState::LOCK_NOT_AVAILABLE), "{error:?}")).is_err()
+}
+
+#[tokio::test]
+async fn an_upgraded_outbox_locks_at_the_call_until_its_owner_changes_that() {
+    let (_database, [first, second, look]) = open().await;
+    assert!(!is_locked_at_call(&first, &second).await);
+    run(&look, &["DROP SCHEMA public CASCADE; CREATE SCHEMA public;", RELEASED].concat()).await;
+    for _ in 0..2 {
+        run(&look, ticketrail_client::outbox::SCHEMA).await;
+        assert!(is_locked_at_call(&first, &second).await);
+    }
+    // As with 0.3.0, a row keeps its id, and no check is left for the commit.
+    let own = format!("BEGIN ISOLATION LEVEL SERIALIZABLE; {}", send("'a'", "kept"));
+    run(&first, &own).await;
+    let id = "SELECT id FROM ticketrail_outbox WHERE body = 'kept'";
+    let before = count(&first, id).await;
+    run(&second, &send("'b'", "other")).await;
+    run(&first, "COMMIT").await;
+    assert_eq!(count(&look, id).await, before);
+    run(&first, &[&own, "TRUNCATE ticketrail_outbox; COMMIT"].concat()).await;
+
+    for (locks, is_at_call) in [(Locks::AtCommit, false), (Locks::AtCall, true), (Locks::AtCommit, false)] {
+        run(&look, &locks.sql()).await;
+        run(&look, &["DROP INDEX ticketrail_outbox_waiting;", ticketrail_client::outbox::SCHEMA].concat()).await;
+        assert_eq!(is_locked_at_call(&first, &second).await, is_at_call, "{locks:?}");
+    }
+    assert_eq!(bodies(&look).await, "second first first second first");
 }

@@ -2,7 +2,7 @@
 
 use crate::shop::{ROW, Shop, by_aggregate};
 
-const RELEASED: &str = include_str!("../../../../cluster-tests/fixtures/schemas/outbox-0.3.0.sql");
+pub(crate) const RELEASED: &str = include_str!("../../../../cluster-tests/fixtures/schemas/outbox-0.3.0.sql");
 
 fn install(shop: &Shop, args: &[&str]) -> String {
     String::from_utf8(shop.outbox(&[&["install"], args].concat()).stderr).expect("text")
@@ -24,9 +24,13 @@ async fn the_outbox_of_a_release_is_upgraded_in_its_own_schema_and_works_until_t
     shop.change("CREATE ROLE app; GRANT ALL ON SCHEMA public TO app; GRANT INSERT ON ticketrail_outbox TO app").await;
     let said = install(&shop, &["--database-url", &url("-c role=app")]);
     assert!(said.contains("may not upgrade it"), "{said}");
+    let (_, said) = shop.refused(&["install", "--database-url", &url("-c role=app"), "--locks", "commit"]);
+    assert!(said.contains("expected an outbox of this release for --locks"), "{said}");
     shop.change("CREATE SCHEMA other").await;
     let said = install(&shop, &["--database-url", &url("-c search_path=other,public")]);
-    assert!(said.contains("is upgraded"), "{said}");
+    assert!(said.contains("is upgraded") && said.contains("pass --locks commit"), "{said}");
+    let said = install(&shop, &["--database-url", &url("-c search_path=other,public"), "--locks", "commit"]);
+    assert!(said.contains("locks an aggregate at the commit"), "{said}");
     assert_eq!(shop.number("SELECT count(*) FROM pg_class WHERE relnamespace = 'other'::regnamespace").await, 0);
     let said = install(&shop, &["--database-url", &url("-c role=app")]);
     assert!(said.contains("already exists"), "{said}");
@@ -53,6 +57,7 @@ async fn each_part_that_is_dropped_comes_back() {
         "SEQUENCE ticketrail_outbox_renumbered",
         "INDEX ticketrail_outbox_waiting",
         "FUNCTION ticketrail_outbox_shards",
+        "FUNCTION ticketrail_outbox_locks_at_call CASCADE",
         "FUNCTION ticketrail_outbox_insert CASCADE",
         "FUNCTION ticketrail_outbox_commit CASCADE",
         "TRIGGER ticketrail_outbox_defer ON ticketrail_outbox",
@@ -63,5 +68,5 @@ async fn each_part_that_is_dropped_comes_back() {
         assert_eq!(shop.number(parts).await, all, "{part}");
         shop.look.execute(ROW, &[&"orders", &"o-1", &part]).await.expect(part);
     }
-    assert_eq!(shop.number("SELECT count(*) FROM ticketrail_outbox").await, 9);
+    assert_eq!(shop.number("SELECT count(*) FROM ticketrail_outbox").await, 10);
 }

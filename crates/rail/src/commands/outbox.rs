@@ -1,5 +1,6 @@
 //! `rail outbox`: brings rows from a PostgreSQL table to queues and topics.
 
+mod install;
 mod metrics;
 mod resend;
 
@@ -8,8 +9,9 @@ use std::time::{Duration, SystemTime};
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, Subcommand};
 use ticketrail_client::{RetryPolicy, stop_signal};
-use ticketrail_outbox::{Installed, Outbox, schema, variable};
+use ticketrail_outbox::{Outbox, variable};
 
+use self::install::Install;
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Format, short, timestamp};
@@ -54,14 +56,7 @@ pub(crate) struct OutboxArgs {
 #[derive(Debug, Subcommand)]
 enum Verb {
     /// Create the table if it does not exist; or print its SQL for your own migrations
-    Install {
-        /// How many relays can work in parallel, 1 to 64; to change it later, stop all relays first [default: 1]
-        #[arg(long, value_name = "N")]
-        shards: Option<u8>,
-        /// Print the SQL, and change nothing
-        #[arg(long)]
-        print: bool,
-    },
+    Install(Install),
     /// Forward rows to Ticketrail until stopped
     Run(Box<Run>),
     /// Show how many rows are pending, since when, and which were permanently refused
@@ -119,8 +114,8 @@ struct Run {
 }
 
 pub(crate) async fn run(args: OutboxArgs, format: Format) -> Result<Exit, Failure> {
-    if let Verb::Install { shards, print: true } = args.verb {
-        output::print(&schema(shards.unwrap_or(1))?)?;
+    if let Verb::Install(install @ Install { print: true, .. }) = &args.verb {
+        output::print(&install.sql()?)?;
         return Ok(Exit::Ok);
     }
     // With one of these, no URL is needed.
@@ -133,26 +128,7 @@ pub(crate) async fn run(args: OutboxArgs, format: Format) -> Result<Exit, Failur
     };
     let outbox = Outbox::new(&url)?.warnings(|text| output::say(format!("warning: {text}"))).environment(variable)?;
     match args.verb {
-        Verb::Install { shards, print: _ } => {
-            output::say(match outbox.install(shards).await? {
-                Installed::New => "table ticketrail_outbox is created".to_owned(),
-                Installed::Already { shards } => {
-                    format!("table ticketrail_outbox already exists, with shards: {shards}")
-                }
-                Installed::Upgraded { shards } => format!("table ticketrail_outbox is upgraded, with shards: {shards}"),
-                Installed::Repaired { shards } => format!("table ticketrail_outbox is repaired, with shards: {shards}"),
-                Installed::Outdated { shards } => format!(
-                    "warning: table ticketrail_outbox, with shards: {shards}, is that of an earlier release, and this role may not \
-                     upgrade it, or has reached its timeout; run this command as its owner, without a timeout"
-                ),
-                Installed::Divided { before } => {
-                    let now = shards.unwrap_or(1);
-                    format!(
-                        "table ticketrail_outbox was there with shards: {before}; now it has {now}: start the relays"
-                    )
-                }
-            });
-        }
+        Verb::Install(install) => install.run(&outbox).await?,
         Verb::Run(args) => relay(&outbox, *args).await?,
         Verb::Status => output::card(format, &OutboxCard::new(outbox.status().await?))?,
         Verb::Retry { ids } => {

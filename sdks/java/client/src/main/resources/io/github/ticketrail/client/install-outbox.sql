@@ -85,6 +85,17 @@ BEGIN
         PERFORM setval('ticketrail_outbox_id', max(id)) FROM ticketrail_outbox;
     END IF;
 
+    -- Whether a transaction locks an aggregate when it writes the row, and not only at its commit. Programs of 0.3.0 and earlier may
+    -- rely on that, so an outbox that exists keeps it. `rail outbox install --locks commit` changes it.
+    IF to_regprocedure('ticketrail_outbox_locks_at_call()') IS NULL THEN
+        IF installed_in IS NULL THEN
+            CREATE FUNCTION ticketrail_outbox_locks_at_call() RETURNS boolean LANGUAGE sql IMMUTABLE AS 'SELECT false';
+        ELSE
+            CREATE FUNCTION ticketrail_outbox_locks_at_call() RETURNS boolean LANGUAGE sql IMMUTABLE AS 'SELECT true';
+        END IF;
+        GRANT EXECUTE ON FUNCTION ticketrail_outbox_locks_at_call() TO PUBLIC;
+    END IF;
+
     -- Counts the ids that rows have given up at their commit, so that a resend can tell those gaps from purged rows.
     CREATE SEQUENCE IF NOT EXISTS ticketrail_outbox_renumbered;
     GRANT SELECT ON SEQUENCE ticketrail_outbox_renumbered TO PUBLIC;
@@ -103,6 +114,9 @@ BEGIN
         SECURITY DEFINER SET search_path FROM CURRENT
     AS $function$
     BEGIN
+        IF ticketrail_outbox_locks_at_call() AND NEW.aggregate IS NOT NULL THEN
+            PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'), hashtext(NEW.aggregate));
+        END IF;
         NEW.id := nextval('ticketrail_outbox_id');
         NEW.shard := mod(abs(coalesce(hashtext(NEW.aggregate), NEW.id)), ticketrail_outbox_shards());
         -- Otherwise the relay could send a row that PostgreSQL forgets when it crashes.
@@ -219,7 +233,7 @@ BEGIN
     END;
     BEGIN
         CREATE CONSTRAINT TRIGGER ticketrail_outbox_defer AFTER INSERT ON ticketrail_outbox INITIALLY DEFERRED
-            FOR EACH ROW EXECUTE FUNCTION ticketrail_outbox_commit();
+            FOR EACH ROW WHEN (NOT ticketrail_outbox_locks_at_call()) EXECUTE FUNCTION ticketrail_outbox_commit();
     EXCEPTION WHEN duplicate_object THEN
     END;
     BEGIN
