@@ -265,6 +265,9 @@ impl Instance {
     /// other cases the end of that lease decides.
     pub(crate) fn time_over(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
         self.note(txn, SagaEventKind::Overdue, Some(at), Why::default());
+        if self.screen_window(txn, at)? {
+            return Ok(());
+        }
         self.note_unanswered(txn, at)?;
         let message = self.record.open(at).and_then(|open| open.message);
         // The message takes its history along, and a person will ask why it took so long.

@@ -139,8 +139,9 @@ impl Instance {
         let ProofRecord { unsure, pauses, .. } = self.record.proof.take().unwrap_or_default();
         self.record.proof = Some(ProofRecord { unsure, pauses, ..ProofRecord::default() });
         self.send_checks(txn)?;
-        let awaits_worker = self.record.checks().is_empty() && self.waits_before_pivot();
-        self.record.proof.iter_mut().for_each(|proof| proof.awaits_worker = awaits_worker);
+        if let Some(proof) = &mut self.record.proof {
+            proof.awaits_worker = proof.checks.is_empty();
+        }
         if self.record.checks().is_empty() || is_planted(Bug::OpenStepKept) {
             return Ok(());
         }
@@ -212,19 +213,31 @@ impl Instance {
         Ok(steps.iter().map(|step| At::inner(step, item)).collect())
     }
 
-    /// Whether a cancel can come between its start and its pivot.
-    fn waits_before_pivot(&self) -> bool {
-        let early = self.graph.all.without(self.graph.after_pivot());
-        early.iter().filter_map(|step| self.definition.step(step)).any(|step| step.kind() != StepKind::Immediate)
-    }
-
-    /// Halts it if it could pass its pivot without a worker.
+    /// Halts it if it could pass its pivot without a worker, or publish an event by itself: a subscriber may take that for the outcome.
     pub(crate) fn screen_pivot(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
-        if !self.awaits_worker() || !self.graph.pivot.has(at.step) {
+        if !self.awaits_worker() {
             return Ok(());
         }
-        let needs_worker = self.step(at.step)?.kind() == StepKind::Queue && self.is_wanted(txn, at)? != Ok(false);
-        if needs_worker { Ok(()) } else { self.lack_proof(txn) }
+        let step = self.step(at.step)?;
+        let (kind, publishes) = (step.kind(), !step.publish.is_empty());
+        let is_held = if self.graph.pivot.has(at.step) {
+            kind != StepKind::Queue || self.is_wanted(txn, at)? == Ok(false)
+        } else {
+            let ends_by_itself = matches!(kind, StepKind::Immediate | StepKind::Pause | StepKind::PauseUntil);
+            publishes && ends_by_itself && self.is_wanted(txn, at)? != Ok(false)
+        };
+        if is_held { self.lack_proof(txn) } else { Ok(()) }
+    }
+
+    /// The window of a step has ended. Halts the saga, and returns true, if it is an optional signal that may have yet to be resent.
+    pub(crate) fn screen_window(&mut self, txn: &mut Txn<'_>, at: At) -> Result<bool, Fault> {
+        let step = self.step(at.step)?;
+        let is_early = self.awaits_worker() || (self.is_proving() && self.record.awaits_checks());
+        if is_early && step.kind() == StepKind::Signal && step.optional {
+            self.lack_proof(txn)?;
+            return Ok(self.record.halt_cause().is_some());
+        }
+        Ok(false)
     }
 
     /// Whether it must neither pass its pivot nor complete unasked. Workers start only when lost cancels and migrations have been

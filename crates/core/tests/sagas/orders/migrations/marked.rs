@@ -300,3 +300,43 @@ fn a_signal_may_overtake_a_lost_cancel_so_it_takes_no_saga_past_its_pivot() -> D
     assert_eq!(inbox(&mut world, "pack", &acked(""))?, ["pack"]);
     Ok(())
 }
+
+#[test]
+fn a_pause_alone_leads_to_no_event() -> Done {
+    let pause = SagaStep { wait_ms: 5_000, ..step("cool-off", "", "") };
+    let announce = SagaStep { publish: "confirmed".into(), status: "CONFIRMED".into(), ..step("announce", "", "") };
+    for rest in [vec![], vec![pivot(), plain("pack")]] {
+        let mut world = restored([vec![without_undo(pay()), pause.clone(), announce.clone()], rest].concat())?;
+        world.pass(6_000)?;
+        is_halted(&world, "announce", HaltCause::Unproven)?;
+        assert_ne!(info(&world)?.status, "CONFIRMED");
+    }
+    Ok(())
+}
+
+#[test]
+fn an_optional_signal_outlasts_its_window_until_it_can_have_been_resent() -> Done {
+    let veto = || SagaStep { optional: true, window_ms: 5_000, ..signal("veto") };
+    let ship = || SagaStep { when: "steps.veto.failed".into(), pivot: true, ..plain("ship") };
+    for (pay, is_resent) in [(pay(), true), (pay(), false), (without_undo(pay()), true), (without_undo(pay()), false)] {
+        let has_check = !pay.undo.is_empty();
+        let mut world = restored(vec![pay, veto(), ship()])?;
+        world.pass(6_000)?;
+        assert_eq!(info(&world)?.halted_by, Some(HaltCause::Unproven));
+        if is_resent {
+            complete(&mut world, "veto", done(""))?;
+        }
+        retry(&mut world, if is_resent { "ship" } else { "veto" })?;
+        if has_check {
+            inbox(&mut world, VOID, &acked(""))?;
+        }
+        world.pass(6_000)?;
+        if is_resent {
+            is_empty(&world, "ship");
+        } else {
+            assert_eq!(inbox(&mut world, "ship", &acked(""))?, ["ship"]);
+        }
+        assert_eq!(info(&world)?.phase, Completed);
+    }
+    Ok(())
+}

@@ -163,9 +163,11 @@ fn a_pause_takes_it_to_its_pivot_but_not_past_it_since_its_cancel_may_be_resent_
 }
 
 #[test]
-fn it_passes_a_pivot_that_follows_its_start_at_once() -> Done {
+fn it_halts_at_a_pivot_that_follows_at_once_since_a_cancel_may_have_come_before_the_start() -> Done {
     let mut world = restored(vec![pivot(), plain("pack")])?;
     resend(&mut world)?;
+    is_halted(&world, &pivot().name, HaltCause::Unproven)?;
+    retry(&mut world, &pivot().name)?;
     assert_eq!(inbox(&mut world, "pack", &acked(""))?, ["pack"]);
     assert_eq!(info(&world)?.phase, Completed);
     Ok(())
