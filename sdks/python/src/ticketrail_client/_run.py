@@ -115,7 +115,8 @@ class Run:
     ) -> None:
         self._core, self._settings, self._plan = core, settings, plan
         self._pid = os.getpid()
-        self._timeout = settings.timeout or plan.default_timeout
+        timeout = settings.timeout or plan.default_timeout
+        self._timeout = timeout and max(timeout, settings.least_timeout)
         self._in_background = in_background
         # The caller's loop, and the context variables that each handler starts with.
         self._caller_loop = caller_loop

@@ -163,6 +163,8 @@ class WorkerSettings:
         lease, timeout = options.get("lease"), options.get("timeout")
         self.lease = None if lease is None else seconds("lease", lease, 1, 12 * 3_600)
         self.timeout = None if timeout is None else seconds("timeout", timeout, 0.001)
+        # If there is a timeout, from here or from a default, it is at least this.
+        self.least_timeout: float = 0
         self.drain = seconds("drain", options.get("drain", 20))
         self.reuse_threads = options.get("reuse_threads", False)
         self._name = options.get("name")

@@ -22,7 +22,6 @@ from django.utils import timezone
 
 from shop.models import LedgerEntry
 from support import stats
-from ticketrail_client import Queue
 from ticketrail_client.django import _databases, _workers, get_client
 from ticketrail_client.django.backend import _priority
 from ticketrail_client.django.testing import running_server
@@ -211,13 +210,30 @@ def test_only_options_that_change_a_result_are_compared(settings: Any, options: 
     assert [problem.id for problem in checks.run_checks()] == problems
 
 
-def test_a_shared_queue_gets_the_longest_timeout(settings: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    ("timeouts", "in_transaction", "of_command", "longest"),
+    [
+        ((5, 600), False, None, 600),
+        ((5, None), False, None, 0),
+        ((600, None), False, 2, 600),
+        ((5, None), False, 300, 300),
+        ((5, None), True, None, 60),
+        ((90, None), True, None, 90),
+    ],
+)
+def test_a_shared_queue_gets_the_longest_timeout(
+    transactional_db: None, settings: Any, timeouts: Any, in_transaction: bool, of_command: Any, longest: int
+) -> None:
     settings.TASKS = {
-        "default": {"BACKEND": settings.BACKEND, "QUEUES": ["default", "mail"], "OPTIONS": {"TIMEOUT": 5}},
-        "twin": {"BACKEND": settings.BACKEND, "OPTIONS": {"TIMEOUT": 600}},
+        alias: {"BACKEND": settings.BACKEND, "OPTIONS": {"TIMEOUT": timeout, "TRANSACTION": in_transaction}}
+        for alias, timeout in zip(("default", "twin"), timeouts, strict=True)
     }
-    monkeypatch.setattr(Queue, "worker", lambda queue, _handler, **options: (queue.name, options["timeout"]))
-    assert _workers.of_project()[-3:] == [("default", 600), ("mail", 5), ("default", 600)]
+    with running_server(workers=False):
+        for worker in _workers.of_project()[-2:]:
+            # As the worker command does with --timeout.
+            worker._settings.timeout = worker._settings.timeout or of_command
+            with worker:
+                assert worker._run._timeout == longest
 
 
 def test_a_default_timeout_equals_the_same_explicit_one(settings: Any) -> None:

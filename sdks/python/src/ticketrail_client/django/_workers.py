@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import itertools
-import math
-from datetime import timedelta
 from typing import Any
 
 import django
@@ -15,6 +13,7 @@ from django.utils.module_loading import import_string
 
 from .._command.child import workers_in
 from .._run import INBOX_TIMEOUT
+from .._time import seconds
 from .._worker import BaseWorker
 from ._project import configured, imported
 
@@ -23,17 +22,20 @@ def _in_transaction(backend: Any) -> bool:
     return bool(backend.options.get("TRANSACTION"))
 
 
-def _timeout(backend: Any) -> Any:
-    """In seconds, or infinite."""
-    timeout = backend.options.get("TIMEOUT")
-    if timeout is None:
-        timeout = INBOX_TIMEOUT if _in_transaction(backend) else math.inf
-    return timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
+def _timeouts(backends: list[Any]) -> dict[str, list[float | None]]:
+    """For each queue, the TIMEOUT of each backend that has it, in seconds."""
+    found: dict[str, list[float | None]] = {}
+    for backend in backends:
+        timeout = backend.options.get("TIMEOUT")
+        for queue in backend.queues:
+            found.setdefault(queue, []).append(None if timeout is None else seconds("timeout", timeout, 0.001))
+    return found
 
 
-def _most_patient(backends: list[Any], queue: str) -> Any:
-    """The backend whose TIMEOUT holds in a queue. A worker takes any task from it, and must not cut off another backend's."""
-    return max((backend for backend in backends if queue in backend.queues), key=_timeout)
+def _timeouts_differ(backends: list[Any], queue: str) -> bool:
+    sharing = [backend for backend in backends if queue in backend.queues]
+    default = INBOX_TIMEOUT if _in_transaction(sharing[0]) else None
+    return len({timeout or default for timeout in _timeouts(sharing)[queue]}) > 1
 
 
 def _task_backends() -> list[Any]:
@@ -54,21 +56,14 @@ def _task_backends() -> list[Any]:
 def check_task_backends(**_: object) -> list[Any]:
     try:
         backends = _task_backends()
-    except (ImportError, KeyError):
-        # Django reports a backend that it cannot load, if the project uses it.
+        uneven = [queue for queue in sorted(_timeouts(backends)) if _timeouts_differ(backends, queue)]
+    except (ImportError, KeyError, TypeError, ValueError):
+        # Django reports a backend that it cannot load, if the project uses it, and a worker reports an invalid option.
         return []
     except ImproperlyConfigured as error:
         return [checks.Error(str(error), id="ticketrail.E003")]
-    return [
-        checks.Warning(
-            f"tasks of {backend.alias!r} in the queue {queue!r} get the longer TIMEOUT of {patient.alias!r}, which shares it",
-            hint="Give each backend QUEUES of its own.",
-            id="ticketrail.W002",
-        )
-        for backend in backends
-        for queue in sorted(backend.queues)
-        if _timeout(patient := _most_patient(backends, queue)) != _timeout(backend)
-    ]
+    text = "the backends of the queue {!r} differ in TIMEOUT, so all its tasks get the longest"
+    return [checks.Warning(text.format(queue), "Give each backend QUEUES of its own.", id="ticketrail.W002") for queue in uneven]
 
 
 def of_project() -> list[BaseWorker]:
@@ -76,7 +71,7 @@ def of_project() -> list[BaseWorker]:
     workers = [] if named is None else workers_in(imported(named), "TICKETRAIL['WORKERS']")
     backends = _task_backends()
     for backend in backends:
-        workers += backend._ticketrail_workers({queue: _most_patient(backends, queue) for queue in backend.queues})
+        workers += backend._ticketrail_workers(_timeouts(backends))
     if not workers:
         raise ImproperlyConfigured("expected workers in TICKETRAIL['WORKERS'], or a backend of Ticketrail in TASKS, but got none")
     return workers

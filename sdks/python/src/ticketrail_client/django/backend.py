@@ -109,14 +109,17 @@ class TaskBackend(_BaseTaskBackend):
             worker_ids=[],
         )
 
-    def _ticketrail_workers(self, timeout_of: Mapping[str, TaskBackend]) -> list[Worker]:
-        """`timeout_of` has the backend whose TIMEOUT holds in each queue."""
-        options: Any = {name.lower(): value for name, value in self.options.items() if name != "TIMEOUT"}
+    def _ticketrail_workers(self, timeouts: Mapping[str, Sequence[float | None]]) -> list[Worker]:
+        """A worker takes any task from its queue, so it gets the longest of that queue's `timeouts`. `None` is the default."""
+        options: Any = {name.lower(): value for name, value in self.options.items()}
         inbox = DjangoInbox() if options.pop("transaction", False) else None
-        return [
-            get_client().queue(name).worker(self._handle, inbox=inbox, timeout=timeout_of[name].options.get("TIMEOUT"), **options)
-            for name in sorted(self.queues)
-        ]
+        workers = []
+        for name in sorted(self.queues):
+            own: Any = {**options, "timeout": None} if None in timeouts[name] else options
+            worker = get_client().queue(name).worker(self._handle, inbox=inbox, **own)
+            worker._settings.least_timeout = max(timeout or 0 for timeout in timeouts[name])
+            workers.append(worker)
+        return workers
 
     def _received(self, body: bytes, message: Task) -> Any:
         try:
