@@ -74,7 +74,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            # The members that create the cluster; the first one starts it. Pods that are added later join through any of them.
+            # All pods. The first one creates a cluster only if all are empty; otherwise an empty pod joins through any other.
             - name: TICKETRAIL_PEERS
               value: >-
                 ticketrail-0=ticketrail-0.ticketrail-peers:50001,ticketrail-1=ticketrail-1.ticketrail-peers:50001,ticketrail-2=ticketrail-2.ticketrail-peers:50001

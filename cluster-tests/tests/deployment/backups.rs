@@ -80,6 +80,38 @@ fn only_a_good_backup_displaces_the_oldest_and_the_latest_is_restored() -> anyho
 }
 
 #[test]
+fn a_cluster_that_has_started_empty_neither_displaces_nor_hides_the_last_backup_of_a_lost_one() -> anyhow::Result<()> {
+    const LOST: &str = "20200101T000000Z";
+    let Some(helm) = program("helm") else { return Ok(()) };
+    let deployment = with_values(&helm, "restore", &["--set", "backup.keep=1"])?;
+    let backup = &object(&deployment, "CronJob", "ticketrail-backup")?["spec"]["jobTemplate"]["spec"]["template"];
+    let restore = &object(&deployment, "Job", "ticketrail-restore")?["spec"]["template"];
+    let (volume, data) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let volume = volume.path();
+    let back_up = |sends: usize| {
+        let mut cluster = Cluster::of(1, &[])?;
+        cluster.start_all()?;
+        (0..sends).try_for_each(|n| load::fill(&cluster.addresses(), &format!("orders-{n}"), 1, 16).map(drop))?;
+        let made = run_pod(backup, volume, &[("TICKETRAIL_ADDR", &cluster.addresses()[0])])?;
+        ensure!(made.status.success(), "{}", said(&made));
+        Ok(said(&made))
+    };
+    back_up(20)?;
+    fs::rename(volume.join(&names(volume)?[0]), volume.join(LOST))?;
+    let told = back_up(0)?;
+    ensure!(told.contains(&format!("{LOST} is kept")) && names(volume)?.len() == 2, "{told}");
+
+    let data = data.path().display().to_string();
+    let from = |name| run_pod(restore, volume, &[("TICKETRAIL_DATA_DIR", &data), ("FROM", name)]);
+    let latest = from("latest")?;
+    ensure!(!latest.status.success() && said(&latest).contains(LOST), "{}", said(&latest));
+    let named = from(LOST)?;
+    let told = said(&named).split_whitespace().collect::<Vec<_>>().join(" ");
+    ensure!(named.status.success() && told.contains("messages 20"), "{told}");
+    Ok(())
+}
+
+#[test]
 fn the_backup_job_is_no_server_and_has_no_key_of_one() -> anyhow::Result<()> {
     let Some(helm) = program("helm") else { return Ok(()) };
     let deployment = with_values(&helm, "everything", &[])?;

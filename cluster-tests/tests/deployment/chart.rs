@@ -134,7 +134,6 @@ fn the_chart_makes_good_manifests_from_other_values() -> anyhow::Result<()> {
             vec![
                 "StatefulSet ticketrail, /spec/template/metadata/labels",
                 "NetworkPolicy ticketrail, /spec/ingress",
-                "TICKETRAIL_PEERS: expected",
                 "image: expected",
             ],
         ),

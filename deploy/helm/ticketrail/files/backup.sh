@@ -14,7 +14,8 @@ rail backup verify "$partial"
 mv -T "$partial" "$name"
 sync .
 
-backups() { printf '%s\n' ????????T??????Z | sort -r; }
-backups | tail -n "+$((KEEP + 1))" | xargs -r rm -rf
+kept=$(ahead)
+[ -z "$kept" ] || echo "warning: $kept is kept: it is of an earlier cluster, whose data this one may lack. If none was lost, delete it" >&2
+backups | tail -n "+$((KEEP + 1))" | grep -vxF "$kept" | xargs -r rm -rf
 echo "backups, newest first:"
 backups

@@ -2,9 +2,14 @@
 # Restores the backup $FROM of the current directory into $TICKETRAIL_DATA_DIR, which `rail` refuses unless it is empty.
 set -eu
 
-backups() { printf '%s\n' ????????T??????Z | grep -v '?' | sort -r; }
 name=$FROM
-[ "$name" != latest ] || name=$(backups | head -n 1)
+if [ "$name" = latest ]; then
+  name=$(backups | head -n 1) earlier=$(ahead)
+  if [ -n "$earlier" ]; then
+    echo "expected a name in restore.from: $name is the latest backup, but $earlier is of an earlier cluster, whose data it may lack" >&2
+    exit 1
+  fi
+fi
 if [ ! -d "$name" ]; then
   echo "expected the backup $FROM (restore.from), but the volume has these: $(backups | xargs | grep . || echo none)" >&2
   exit 1

@@ -23,11 +23,11 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{- end }}
 {{- end }}
 
-{{/* The members that create the cluster. More pods do not change the list, so the first ones need not restart. */}}
+{{/* All pods, because any of them may be the only one that still has the cluster's data. */}}
 {{- define "ticketrail.peers" -}}
 {{- $name := include "ticketrail.name" . }}
 {{- $peers := list }}
-{{- range $ordinal := until (min 3 (int .Values.replicas) | int) }}
+{{- range $ordinal := until (int .Values.replicas) }}
 {{- $peers = append $peers (printf "%s-%d=%s-%d.%s-peers:50001" $name $ordinal $name $ordinal $name) }}
 {{- end }}
 {{- join "," $peers }}

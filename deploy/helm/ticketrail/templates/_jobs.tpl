@@ -31,6 +31,7 @@ command:
   - /bin/sh
   - -c
   - |
+    {{- $top.Files.Get "files/backups.sh" | trim | nindent 4 }}
     {{- $top.Files.Get (printf "files/%s.sh" (last .)) | trim | nindent 4 }}
 resources:
   requests:
