@@ -141,12 +141,22 @@ impl Outbox {
         Database::open(&self.conninfo).await?.install(&schema, shards).await
     }
 
-    /// When writers lock their aggregates. With `wanted`, this changes it first, unless the outbox has yet to be upgraded.
+    /// As [`Outbox::install`], and gives the outbox these locks. Only its owner can change them, and only within the timeouts, so ask
+    /// [`Outbox::locks`] afterwards.
     ///
     /// # Errors
-    /// As for [`Outbox::status`], or if this role does not own the outbox.
-    pub async fn locks(&self, wanted: Option<Locks>) -> Result<Locks, Error> {
-        Database::open(&self.conninfo).await?.locks(wanted).await
+    /// As for [`Outbox::install`].
+    pub async fn install_with(&self, shards: Option<u8>, locks: Locks) -> Result<Installed, Error> {
+        let schema = locks.add_to(&schema(shards.unwrap_or(1))?);
+        Database::open(&self.conninfo).await?.install(&schema, shards).await
+    }
+
+    /// When writers lock their aggregates.
+    ///
+    /// # Errors
+    /// As for [`Outbox::status`].
+    pub async fn locks(&self) -> Result<Locks, Error> {
+        Database::open(&self.conninfo).await?.locks().await
     }
 
     /// Lets the next relay decide anew where the rows of this database go. Until then, only the place of the first relay will do.

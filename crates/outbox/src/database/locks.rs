@@ -1,6 +1,6 @@
 //! When a writer locks its aggregates.
 
-use super::{Database, check};
+use super::Database;
 use crate::Error;
 
 /// When a transaction locks the aggregates of its rows, so that their ids follow the commits.
@@ -14,38 +14,19 @@ pub enum Locks {
 }
 
 impl Locks {
-    /// The statement that chooses this in an outbox of this release. It waits for the transactions that write to the table.
-    pub fn sql(self) -> String {
-        format!(
-            "DO $locks$
-BEGIN
-    IF ticketrail_outbox_locks_at_call() <> {at_call} THEN
-        LOCK TABLE ticketrail_outbox IN SHARE ROW EXCLUSIVE MODE;
-        EXECUTE replace(pg_get_functiondef('ticketrail_outbox_locks_at_call()'::regprocedure), 'SELECT {other}', 'SELECT {at_call}');
-    END IF;
-END
-$locks$;
-",
-            at_call = self == Self::AtCall,
-            other = self != Self::AtCall
-        )
+    /// Changes the SQL of [`schema`](crate::schema), so that it also gives the outbox these locks.
+    pub fn add_to(self, schema: &str) -> String {
+        schema.replace("locks_at_call boolean := NULL", &format!("locks_at_call boolean := {}", self == Self::AtCall))
     }
 }
 
 impl Database {
-    /// Changes the locks to `wanted`, if that is given. Returns those that the outbox has then.
-    pub(crate) async fn locks(&self, wanted: Option<Locks>) -> Result<Locks, Error> {
-        let mut transaction = self.begin().await?;
-        check(&transaction, &[], &[]).await?;
-        let can_choose = "SELECT to_regprocedure('ticketrail_outbox_locks_at_call()') IS NOT NULL";
-        let mut is_at_call = true;
-        if transaction.one(can_choose, &[]).await?.try_get(0)? {
-            if let Some(wanted) = wanted {
-                transaction.be_patient();
-                transaction.run(&wanted.sql()).await?;
-            }
-            is_at_call = transaction.one("SELECT ticketrail_outbox_locks_at_call()", &[]).await?.try_get(0)?;
-        }
+    pub(crate) async fn locks(&self) -> Result<Locks, Error> {
+        let transaction = self.begin().await?;
+        let sql = "SELECT EXISTS (SELECT FROM pg_trigger JOIN pg_proc ON pg_proc.oid = tgfoid \
+                   WHERE tgrelid = 'ticketrail_outbox'::regclass AND tgname = 'ticketrail_outbox_insert' \
+                   AND strpos(prosrc, 'pg_advisory_xact_lock') > 0)";
+        let is_at_call = transaction.one(sql, &[]).await?.try_get(0)?;
         transaction.commit().await.map(|()| if is_at_call { Locks::AtCall } else { Locks::AtCommit })
     }
 }

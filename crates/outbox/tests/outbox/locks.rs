@@ -192,9 +192,18 @@ async fn an_upgraded_outbox_locks_at_the_call_until_its_owner_changes_that() {
     run(&first, &[&own, "TRUNCATE ticketrail_outbox; COMMIT"].concat()).await;
 
     for (locks, is_at_call) in [(Locks::AtCommit, false), (Locks::AtCall, true), (Locks::AtCommit, false)] {
-        run(&look, &locks.sql()).await;
+        run(&look, &locks.add_to(ticketrail_client::outbox::SCHEMA)).await;
         run(&look, &["DROP INDEX ticketrail_outbox_waiting;", ticketrail_client::outbox::SCHEMA].concat()).await;
         assert_eq!(is_locked_at_call(&first, &second).await, is_at_call, "{locks:?}");
     }
     assert_eq!(bodies(&look).await, "second first first second first");
+
+    // As a restore of an old dump does, which leaves the parts that it does not know.
+    let known = "DROP TABLE ticketrail_outbox, ticketrail_outbox_home; DROP SEQUENCE ticketrail_outbox_id; \
+                 DROP FUNCTION ticketrail_outbox_insert, ticketrail_outbox_shards;";
+    run(&look, &[known, RELEASED, ticketrail_client::outbox::SCHEMA].concat()).await;
+    let writer = "CREATE ROLE app; GRANT USAGE ON SCHEMA public TO app; GRANT INSERT ON ticketrail_outbox TO app; \
+                  REVOKE EXECUTE ON ALL FUNCTIONS IN SCHEMA public FROM PUBLIC; SET ROLE app";
+    run(&first, writer).await;
+    assert!(is_locked_at_call(&first, &second).await);
 }

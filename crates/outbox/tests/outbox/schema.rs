@@ -25,7 +25,7 @@ async fn the_outbox_of_a_release_is_upgraded_in_its_own_schema_and_works_until_t
     let said = install(&shop, &["--database-url", &url("-c role=app")]);
     assert!(said.contains("may not upgrade it"), "{said}");
     let (_, said) = shop.refused(&["install", "--database-url", &url("-c role=app"), "--locks", "commit"]);
-    assert!(said.contains("expected an outbox of this release for --locks"), "{said}");
+    assert!(said.contains("expected to change the locks"), "{said}");
     shop.change("CREATE SCHEMA other").await;
     let said = install(&shop, &["--database-url", &url("-c search_path=other,public")]);
     assert!(said.contains("is upgraded") && said.contains("pass --locks commit"), "{said}");
@@ -57,7 +57,6 @@ async fn each_part_that_is_dropped_comes_back() {
         "SEQUENCE ticketrail_outbox_renumbered",
         "INDEX ticketrail_outbox_waiting",
         "FUNCTION ticketrail_outbox_shards",
-        "FUNCTION ticketrail_outbox_locks_at_call CASCADE",
         "FUNCTION ticketrail_outbox_insert CASCADE",
         "FUNCTION ticketrail_outbox_commit CASCADE",
         "TRIGGER ticketrail_outbox_defer ON ticketrail_outbox",
@@ -65,8 +64,9 @@ async fn each_part_that_is_dropped_comes_back() {
         shop.change(&format!("DROP {part}")).await;
         let said = install(&shop, &[]);
         assert!(!said.contains("already exists"), "{part}: {said}");
+        assert!(!said.contains("at the call"), "{part}: {said}");
         assert_eq!(shop.number(parts).await, all, "{part}");
         shop.look.execute(ROW, &[&"orders", &"o-1", &part]).await.expect(part);
     }
-    assert_eq!(shop.number("SELECT count(*) FROM ticketrail_outbox").await, 10);
+    assert_eq!(shop.number("SELECT count(*) FROM ticketrail_outbox").await, 9);
 }

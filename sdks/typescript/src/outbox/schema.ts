@@ -8,12 +8,22 @@ DO $install$
 DECLARE
     callers_path text := current_setting('search_path');
     installed_in text;
+    -- Whether a transaction locks an aggregate when it writes the row, and not only at its commit. NULL keeps that as it is, since
+    -- programs of 0.3.0 and earlier may rely on such a lock. \`rail outbox install --locks\` sets it.
+    locks_at_call boolean := NULL;
+    locked_at_call boolean;
+    commit_is_off boolean;
 BEGIN
     -- Two programs that do this at one time do it one after the other.
     PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'));
     -- Opening a table makes this session see what the other one has created.
     PERFORM FROM pg_trigger LIMIT 1;
     SELECT (pg_identify_object('pg_class'::regclass, to_regclass('ticketrail_outbox'), 0)).schema INTO installed_in;
+    SELECT strpos(prosrc, 'pg_advisory_xact_lock') > 0 INTO locked_at_call FROM pg_proc
+        WHERE oid = to_regprocedure(coalesce(installed_in, quote_ident(current_schema())) || '.ticketrail_outbox_insert()');
+    SELECT tgqual IS NOT NULL INTO commit_is_off FROM pg_trigger
+        WHERE tgrelid = to_regclass('ticketrail_outbox') AND tgname = 'ticketrail_outbox_defer';
+    locks_at_call := coalesce(locks_at_call, locked_at_call, commit_is_off, installed_in IS NOT NULL);
 
     -- A complete outbox needs no lock and no privilege.
     IF num_nulls(to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_renumbered'),
@@ -22,6 +32,7 @@ BEGIN
             to_regclass('ticketrail_outbox_held_up'), to_regclass('ticketrail_outbox_published')) = 0
         AND (SELECT count(*) FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox')
             AND tgname IN ('ticketrail_outbox_insert', 'ticketrail_outbox_defer', 'ticketrail_outbox_order')) = 3
+        AND locked_at_call = locks_at_call AND commit_is_off = locks_at_call
     THEN
         RETURN;
     END IF;
@@ -64,6 +75,9 @@ BEGIN
         );
     ELSE
         -- No transaction may begin under the old trigger and commit under the new ones.
+        IF commit_is_off <> locks_at_call THEN
+            DROP TRIGGER ticketrail_outbox_defer ON ticketrail_outbox;
+        END IF;
         LOCK TABLE ticketrail_outbox IN SHARE ROW EXCLUSIVE MODE;
         PERFORM set_config('search_path', installed_in, true);
     END IF;
@@ -87,17 +101,6 @@ BEGIN
         PERFORM setval('ticketrail_outbox_id', max(id)) FROM ticketrail_outbox;
     END IF;
 
-    -- Whether a transaction locks an aggregate when it writes the row, and not only at its commit. Programs of 0.3.0 and earlier may
-    -- rely on that, so an outbox that exists keeps it. \`rail outbox install --locks commit\` changes it.
-    IF to_regprocedure('ticketrail_outbox_locks_at_call()') IS NULL THEN
-        IF installed_in IS NULL THEN
-            CREATE FUNCTION ticketrail_outbox_locks_at_call() RETURNS boolean LANGUAGE sql IMMUTABLE AS 'SELECT false';
-        ELSE
-            CREATE FUNCTION ticketrail_outbox_locks_at_call() RETURNS boolean LANGUAGE sql IMMUTABLE AS 'SELECT true';
-        END IF;
-        GRANT EXECUTE ON FUNCTION ticketrail_outbox_locks_at_call() TO PUBLIC;
-    END IF;
-
     -- Counts the ids that rows have given up at their commit, so that a resend can tell those gaps from purged rows.
     CREATE SEQUENCE IF NOT EXISTS ticketrail_outbox_renumbered;
     GRANT SELECT ON SEQUENCE ticketrail_outbox_renumbered TO PUBLIC;
@@ -111,14 +114,14 @@ BEGIN
         singleton text    NOT NULL
     );
 
-    CREATE OR REPLACE FUNCTION ticketrail_outbox_insert() RETURNS trigger LANGUAGE plpgsql
+    EXECUTE $create$ CREATE OR REPLACE FUNCTION ticketrail_outbox_insert() RETURNS trigger LANGUAGE plpgsql
         -- So that your service needs only the right to insert rows, and finds the sequence from any schema.
         SECURITY DEFINER SET search_path FROM CURRENT
     AS $function$
-    BEGIN
-        IF ticketrail_outbox_locks_at_call() AND NEW.aggregate IS NOT NULL THEN
+    BEGIN$create$ || CASE WHEN locks_at_call THEN $create$
+        IF NEW.aggregate IS NOT NULL THEN
             PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'), hashtext(NEW.aggregate));
-        END IF;
+        END IF;$create$ ELSE '' END || $create$
         NEW.id := nextval('ticketrail_outbox_id');
         NEW.shard := mod(abs(coalesce(hashtext(NEW.aggregate), NEW.id)), ticketrail_outbox_shards());
         -- Otherwise the relay could send a row that PostgreSQL forgets when it crashes.
@@ -127,7 +130,7 @@ BEGIN
         END IF;
         RETURN NEW;
     END
-    $function$;
+    $function$ $create$;
 
     -- Within an aggregate, ids must follow the commits. So a committing transaction locks its aggregates, and draws new ids if another
     -- has committed a higher one for them. It takes these locks last of all, and in ascending order, so they are never part of a deadlock.
@@ -234,8 +237,8 @@ BEGIN
     EXCEPTION WHEN duplicate_object THEN
     END;
     BEGIN
-        CREATE CONSTRAINT TRIGGER ticketrail_outbox_defer AFTER INSERT ON ticketrail_outbox INITIALLY DEFERRED
-            FOR EACH ROW WHEN (NOT ticketrail_outbox_locks_at_call()) EXECUTE FUNCTION ticketrail_outbox_commit();
+        EXECUTE 'CREATE CONSTRAINT TRIGGER ticketrail_outbox_defer AFTER INSERT ON ticketrail_outbox INITIALLY DEFERRED FOR EACH ROW '
+            || CASE WHEN locks_at_call THEN 'WHEN (false) ' ELSE '' END || 'EXECUTE FUNCTION ticketrail_outbox_commit()';
     EXCEPTION WHEN duplicate_object THEN
     END;
     BEGIN

@@ -36,12 +36,17 @@ impl Install {
     }
 
     pub(super) fn sql(&self) -> Result<String, Failure> {
-        Ok(schema(self.shards.unwrap_or(1))? + &self.locks().map(Locks::sql).unwrap_or_default())
+        let schema = schema(self.shards.unwrap_or(1))?;
+        Ok(self.locks().map_or_else(|| schema.clone(), |locks| locks.add_to(&schema)))
     }
 
     pub(super) async fn run(&self, outbox: &Outbox) -> Result<(), Failure> {
-        let shards = self.shards;
-        output::say(match outbox.install(shards).await? {
+        let (shards, wanted) = (self.shards, self.locks());
+        let installed = match wanted {
+            Some(locks) => outbox.install_with(shards, locks).await?,
+            None => outbox.install(shards).await?,
+        };
+        output::say(match installed {
             Installed::New => "table ticketrail_outbox is created".to_owned(),
             Installed::Already { shards } => {
                 format!("table ticketrail_outbox already exists, with shards: {shards}")
@@ -57,11 +62,12 @@ impl Install {
                 format!("table ticketrail_outbox was there with shards: {before}; now it has {now}: start the relays")
             }
         });
-        let wanted = self.locks();
-        match (outbox.locks(wanted).await?, wanted) {
+        match (outbox.locks().await?, wanted) {
             (found, Some(wanted)) if found != wanted => {
-                let what = "expected an outbox of this release for --locks, but it is not upgraded";
-                return Err(Failure::new(Exit::Conflict, what, "run this command as its owner, without a timeout"));
+                let what = "expected to change the locks, but this role may not, or the table was in use for too long";
+                let next =
+                    "run this command as the owner of the table and its functions, while no long transaction uses it";
+                return Err(Failure::new(Exit::Conflict, what, next));
             }
             (Locks::AtCall, None) => output::say(
                 "it locks an aggregate at the call, so two writers can deadlock; if no program relies on that lock, pass --locks commit",
