@@ -32,6 +32,7 @@ pub(crate) mod items;
 pub(crate) mod list;
 pub(crate) mod listing;
 mod lost_branches;
+mod lost_calls;
 mod lost_steps;
 pub(crate) mod marked;
 pub(crate) mod marks;

@@ -22,6 +22,7 @@ impl Instance {
     pub(crate) fn advance(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
         // Each round begins a step or an undo that was not begun before, turns round, or is the last one.
         loop {
+            self.release_events(txn)?;
             self.advance_items(txn)?;
             let phase = self.phase()?;
             let position = self.record.position();
@@ -34,9 +35,7 @@ impl Instance {
                 Next::Begin(Steps::NONE) => return Ok(()),
                 Next::Begin(steps) => steps,
                 Next::End => {
-                    if self.awaits_worker() {
-                        self.lack_proof(txn)?;
-                    }
+                    self.screen_end(txn)?;
                     return match self.record.halt_cause().zip(self.graph.all.iter().last()) {
                         // It may have been undone before the restore, so it must not complete either.
                         Some((cause, last)) => self.stick_halted(txn, last.into(), cause),

@@ -39,8 +39,8 @@ pub(crate) fn acked(
     if of.check {
         saga.end_check(txn, of.at(), Ok(()))?;
     } else {
-        saga.done_with(txn, of.at(), output, Why::default())?;
         saga.note_worker();
+        saga.done_with(txn, of.at(), output, Why::default())?;
         if leased.lease.has_inbox {
             saga.check_acked(txn, of.at())?;
         } else if !is_planted(Bug::PlainAckProves) {

@@ -11,7 +11,6 @@ use crate::planted::{Bug, is_planted};
 use crate::query::{HaltCause, SagaEventKind, SagaPhase};
 use crate::saga::at::{At, Item};
 use crate::saga::clock;
-use crate::saga::definition::StepKind;
 use crate::saga::instance::{Instance, OpenStep, SagaRecord};
 use crate::saga::lost_steps::STEP_UNDONE;
 use crate::saga::message::{self, Work};
@@ -47,9 +46,12 @@ pub(crate) struct ProofRecord {
     /// The pauses that may have been closed for lack of proof. They keep their ends.
     #[prost(message, repeated, tag = "8")]
     pauses: Vec<OpenStep>,
-    /// Whether it has had no check, and no worker has acked one of its steps since it was marked.
+    /// Whether it [awaits a worker](crate::saga::lost_calls).
     #[prost(bool, tag = "9")]
-    awaits_worker: bool,
+    pub awaits_worker: bool,
+    /// The done steps whose events it holds back.
+    #[prost(uint32, tag = "10")]
+    pub held_events: u32,
 }
 
 impl ProofRecord {
@@ -65,6 +67,7 @@ impl ProofRecord {
             unsure,
             pauses,
             awaits_worker,
+            held_events,
         } = self;
         let (unsure, pauses) =
             (numbers.set(unsure), pauses.into_iter().filter_map(|open| numbers.open(open)).collect());
@@ -78,6 +81,7 @@ impl ProofRecord {
             unsure,
             pauses,
             awaits_worker,
+            held_events: numbers.set(held_events),
         }
     }
 }
@@ -103,7 +107,7 @@ impl SagaRecord {
         self.proof.as_ref()?.pauses.iter().find(|pause| pause.step == step).map(|pause| pause.wait_until_ms)
     }
 
-    fn keep_pauses(&mut self) {
+    pub(crate) fn keep_pauses(&mut self) {
         let is_new = |open: &OpenStep| open.wait_until_ms != 0 && self.kept_pause(open.step).is_none();
         let pauses = Vec::from_iter(self.open.iter().copied().filter(is_new));
         if let Some(proof) = &mut self.proof {
@@ -136,12 +140,10 @@ impl Instance {
             return Ok(());
         }
         self.withdraw_checks(txn)?;
-        let ProofRecord { unsure, pauses, .. } = self.record.proof.take().unwrap_or_default();
-        self.record.proof = Some(ProofRecord { unsure, pauses, ..ProofRecord::default() });
+        let ProofRecord { unsure, pauses, held_events, .. } = self.record.proof.take().unwrap_or_default();
+        self.record.proof =
+            Some(ProofRecord { unsure, pauses, held_events, awaits_worker: true, ..ProofRecord::default() });
         self.send_checks(txn)?;
-        if let Some(proof) = &mut self.record.proof {
-            proof.awaits_worker = proof.checks.is_empty();
-        }
         if self.record.checks().is_empty() || is_planted(Bug::OpenStepKept) {
             return Ok(());
         }
@@ -164,8 +166,7 @@ impl Instance {
         let Some(ProofRecord { unproven, vouched, awaits_worker, .. }) = self.record.proof else { return Ok(()) };
         self.begin_proof(txn)?;
         if let Some(proof) = &mut self.record.proof {
-            (proof.unproven, proof.vouched) = (unproven, vouched);
-            proof.awaits_worker &= awaits_worker;
+            (proof.unproven, proof.vouched, proof.awaits_worker) = (unproven, vouched, awaits_worker);
         }
         Ok(())
     }
@@ -211,44 +212,6 @@ impl Instance {
         let item = Item { each: step, index };
         let steps = self.marks(txn, Some(item))?.succeeded() & chain.undoable;
         Ok(steps.iter().map(|step| At::inner(step, item)).collect())
-    }
-
-    /// Halts it if it could pass its pivot without a worker, or publish an event by itself: a subscriber may take that for the outcome.
-    pub(crate) fn screen_pivot(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
-        if !self.awaits_worker() {
-            return Ok(());
-        }
-        let step = self.step(at.step)?;
-        let (kind, publishes) = (step.kind(), !step.publish.is_empty());
-        let is_held = if self.graph.pivot.has(at.step) {
-            kind != StepKind::Queue || self.is_wanted(txn, at)? == Ok(false)
-        } else {
-            let ends_by_itself = matches!(kind, StepKind::Immediate | StepKind::Pause | StepKind::PauseUntil);
-            publishes && ends_by_itself && self.is_wanted(txn, at)? != Ok(false)
-        };
-        if is_held { self.lack_proof(txn) } else { Ok(()) }
-    }
-
-    /// The window of a step has ended. Halts the saga, and returns true, if it is an optional signal that may have yet to be resent.
-    pub(crate) fn screen_window(&mut self, txn: &mut Txn<'_>, at: At) -> Result<bool, Fault> {
-        let step = self.step(at.step)?;
-        let is_early = self.awaits_worker() || (self.is_proving() && self.record.awaits_checks());
-        if is_early && step.kind() == StepKind::Signal && step.optional {
-            self.lack_proof(txn)?;
-            return Ok(self.record.halt_cause().is_some());
-        }
-        Ok(false)
-    }
-
-    /// Whether it must neither pass its pivot nor complete unasked. Workers start only when lost cancels and migrations have been
-    /// repeated, but pauses end and signals arrive before that.
-    pub(crate) fn awaits_worker(&self) -> bool {
-        self.is_proving() && self.record.proof.as_ref().is_some_and(|proof| proof.awaits_worker)
-    }
-
-    /// A worker has acked one of its steps.
-    pub(crate) fn note_worker(&mut self) {
-        self.record.proof.iter_mut().for_each(|proof| proof.awaits_worker = false);
     }
 
     /// Checks a step that an inbox has acked. Its undo may not go through that inbox.
@@ -305,7 +268,7 @@ impl Instance {
         let Some(proof) = &mut self.record.proof else { return Ok(()) };
         proof.checks.retain(|check| check.at() != at);
         match answer {
-            Ok(()) => {}
+            Ok(()) => proof.awaits_worker = false,
             Err(why) if why.code == STEP_UNDONE => {
                 self.note(txn, SagaEventKind::StepFailed, Some(at), why);
                 return self.follow_lost_undo(txn, at);
@@ -391,7 +354,9 @@ impl Instance {
     pub(crate) fn note_retry(&mut self) {
         let cause = self.record.halt_cause();
         if let Some(proof) = &mut self.record.proof {
-            proof.vouched |= cause == Some(HaltCause::Unproven) || is_planted(Bug::AnyRetryVouches);
+            let is_answered = cause == Some(HaltCause::Unproven);
+            proof.vouched |= (is_answered && proof.unproven) || is_planted(Bug::AnyRetryVouches);
+            proof.awaits_worker &= !is_answered;
         }
         if cause == Some(HaltCause::Migrated) {
             self.record.confirm_changes();

@@ -3,6 +3,7 @@
 
 mod ended;
 mod foresight;
+mod held_events;
 mod lists;
 mod lost_work;
 mod marked;

@@ -302,19 +302,6 @@ fn a_signal_may_overtake_a_lost_cancel_so_it_takes_no_saga_past_its_pivot() -> D
 }
 
 #[test]
-fn a_pause_alone_leads_to_no_event() -> Done {
-    let pause = SagaStep { wait_ms: 5_000, ..step("cool-off", "", "") };
-    let announce = SagaStep { publish: "confirmed".into(), status: "CONFIRMED".into(), ..step("announce", "", "") };
-    for rest in [vec![], vec![pivot(), plain("pack")]] {
-        let mut world = restored([vec![without_undo(pay()), pause.clone(), announce.clone()], rest].concat())?;
-        world.pass(6_000)?;
-        is_halted(&world, "announce", HaltCause::Unproven)?;
-        assert_ne!(info(&world)?.status, "CONFIRMED");
-    }
-    Ok(())
-}
-
-#[test]
 fn an_optional_signal_outlasts_its_window_until_it_can_have_been_resent() -> Done {
     let veto = || SagaStep { optional: true, window_ms: 5_000, ..signal("veto") };
     let ship = || SagaStep { when: "steps.veto.failed".into(), pivot: true, ..plain("ship") };
@@ -338,5 +325,20 @@ fn an_optional_signal_outlasts_its_window_until_it_can_have_been_resent() -> Don
         }
         assert_eq!(info(&world)?.phase, Completed);
     }
+    Ok(())
+}
+
+#[test]
+fn the_retry_of_such_a_halt_vouches_for_no_step() -> Done {
+    let veto = SagaStep { optional: true, window_ms: 5_000, ..signal("veto") };
+    let mut world = restored(vec![without_undo(pay()), veto, step("reserve", "reserve", "release"), plain("pack")])?;
+    world.pass(6_000)?;
+    retry(&mut world, "veto")?;
+    world.pass(6_000)?;
+    inbox(&mut world, "reserve", &acked(""))?;
+    // Its check, which a saga with an unproven step does not get.
+    assert_eq!(world.messages("release")?.len(), 1);
+    inbox(&mut world, "release", &rejected())?;
+    assert_eq!(info(&world)?.halted_by, Some(HaltCause::Unproven));
     Ok(())
 }
