@@ -6,6 +6,7 @@ metadata:
   labels:
     app.kubernetes.io/name: ticketrail
 spec:
+  # If you change this, name every pod in TICKETRAIL_PEERS below.
   replicas: 3
   serviceName: ticketrail-peers
   # Start all pods at once: none becomes ready alone.

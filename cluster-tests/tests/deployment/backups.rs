@@ -96,10 +96,13 @@ fn a_cluster_that_has_started_empty_neither_displaces_nor_hides_the_last_backup_
         ensure!(made.status.success(), "{}", said(&made));
         Ok(said(&made))
     };
-    back_up(20)?;
-    fs::rename(volume.join(&names(volume)?[0]), volume.join(LOST))?;
-    let told = back_up(0)?;
-    ensure!(told.contains(&format!("{LOST} is kept")) && names(volume)?.len() == 2, "{told}");
+    for (sends, name) in [(0, "20190101T000000Z"), (2, LOST)] {
+        back_up(sends)?;
+        fs::rename(volume.join(names(volume)?.last().context("a backup")?), volume.join(name))?;
+    }
+    // The new cluster has come further in its log.
+    let told = back_up(10)?;
+    ensure!(told.contains(&format!("{LOST} is kept")) && names(volume)?.len() == 3, "{told}");
 
     let data = data.path().display().to_string();
     let from = |name| run_pod(restore, volume, &[("TICKETRAIL_DATA_DIR", &data), ("FROM", name)]);
@@ -107,7 +110,7 @@ fn a_cluster_that_has_started_empty_neither_displaces_nor_hides_the_last_backup_
     ensure!(!latest.status.success() && said(&latest).contains(LOST), "{}", said(&latest));
     let named = from(LOST)?;
     let told = said(&named).split_whitespace().collect::<Vec<_>>().join(" ");
-    ensure!(named.status.success() && told.contains("messages 20"), "{told}");
+    ensure!(named.status.success() && told.contains("messages 2"), "{told}");
     Ok(())
 }
 

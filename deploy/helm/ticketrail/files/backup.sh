@@ -14,8 +14,12 @@ rail backup verify "$partial"
 mv -T "$partial" "$name"
 sync .
 
-kept=$(ahead)
-[ -z "$kept" ] || echo "warning: $kept is kept: it is of an earlier cluster, whose data this one may lack. If none was lost, delete it" >&2
-backups | tail -n "+$((KEEP + 1))" | grep -vxF "$kept" | xargs -r rm -rf
+kept=$(orphans)
+for each in $kept; do
+  echo "warning: $each is kept: it is the last backup of a cluster that an empty one has replaced. Restore it, or delete it" >&2
+done
+for each in $(backups | tail -n "+$((KEEP + 1))"); do
+  case $kept in *"$each"*) ;; *) rm -rf "$each" ;; esac
+done
 echo "backups, newest first:"
 backups

@@ -5,18 +5,23 @@
 backups() { printf '%s\n' ????????T??????Z | grep -v '?' | sort -r; }
 
 # Usage: field NAME KEY. Prints a value of a backup's manifest.
-field() { sed -n "s/^  \"$2\": \"*\([0-9a-f]*\).*/\1/p" "$1/MANIFEST.json" 2>/dev/null || true; }
+field() { sed -n "s/^ *\"$2\": \"*\([0-9a-f]*\).*/\1/p" "$1/MANIFEST.json" 2>/dev/null || true; }
 
-# The backup of another cluster that is furthest ahead of the newest backup in the log, if there is one. A restored cluster continues
-# the log of its backup. One that has started on empty volumes begins anew, so its backups lack what the lost one had.
-ahead() {
-  newest=$(backups | head -n 1)
-  cluster=$(field "$newest" cluster_id) most=$(field "$newest" index) found=
-  for other in $(backups); do
-    index=$(field "$other" index)
-    if [ "$(field "$other" cluster_id)" != "$cluster" ] && [ "${index:-0}" -gt "${most:-0}" ]; then
-      found=$other most=$index
+# Whether a backup is of a cluster that started on empty volumes. A restore or a recovery lifts the log's index to 10^12 or more.
+began_empty() {
+  index=$(field "$1" index)
+  [ -n "$index" ] && [ "${#index}" -le 12 ]
+}
+
+# The last backup of each cluster that such an empty one has replaced. It may be the only copy of that cluster's data.
+orphans() {
+  next=
+  for each in $(backups); do
+    cluster=$(field "$each" cluster_id)
+    [ -n "$cluster" ] || continue
+    if [ -n "$next" ] && [ "$cluster" != "$(field "$next" cluster_id)" ] && began_empty "$next"; then
+      echo "$each"
     fi
+    next=$each
   done
-  echo "$found"
 }

@@ -4,9 +4,9 @@ set -eu
 
 name=$FROM
 if [ "$name" = latest ]; then
-  name=$(backups | head -n 1) earlier=$(ahead)
-  if [ -n "$earlier" ]; then
-    echo "expected a name in restore.from: $name is the latest backup, but $earlier is of an earlier cluster, whose data it may lack" >&2
+  name=$(backups | head -n 1) earlier=$(orphans | head -n 1)
+  if [ -n "$earlier" ] && began_empty "$name"; then
+    echo "expected a name in restore.from: the latest backup, $name, is of an empty cluster that has replaced the one in $earlier" >&2
     exit 1
   fi
 fi
