@@ -64,7 +64,9 @@ async fn each_part_that_is_dropped_comes_back() {
         shop.change(&format!("DROP {part}")).await;
         let said = install(&shop, &[]);
         assert!(!said.contains("already exists"), "{part}: {said}");
-        assert!(!said.contains("at the call"), "{part}: {said}");
+        // Without both of its deferred triggers, the table may be one of 0.3.0.
+        assert_eq!(said.contains("at the call"), part.contains("outbox_commit"), "{part}: {said}");
+        install(&shop, &["--locks", "commit"]);
         assert_eq!(shop.number(parts).await, all, "{part}");
         shop.look.execute(ROW, &[&"orders", &"o-1", &part]).await.expect(part);
     }

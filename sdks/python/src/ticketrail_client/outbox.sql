@@ -21,7 +21,10 @@ BEGIN
         WHERE oid = to_regprocedure(coalesce(installed_in, quote_ident(current_schema())) || '.ticketrail_outbox_insert()');
     SELECT tgqual IS NOT NULL INTO commit_is_off FROM pg_trigger
         WHERE tgrelid = to_regclass('ticketrail_outbox') AND tgname = 'ticketrail_outbox_defer';
-    locks_at_call := coalesce(locks_at_call, locked_at_call, commit_is_off, installed_in IS NOT NULL);
+    -- A partial restore can mix the function of one outbox with the triggers of another, so any sign of that lock counts.
+    locks_at_call := coalesce(locks_at_call, locked_at_call IS TRUE OR commit_is_off IS TRUE OR (installed_in IS NOT NULL
+        AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox')
+            AND tgname IN ('ticketrail_outbox_defer', 'ticketrail_outbox_order'))));
 
     -- A complete outbox needs no lock and no privilege.
     IF num_nulls(to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_renumbered'),
@@ -30,9 +33,10 @@ BEGIN
             to_regclass('ticketrail_outbox_held_up'), to_regclass('ticketrail_outbox_published')) = 0
         AND (SELECT count(*) FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox')
             AND tgname IN ('ticketrail_outbox_insert', 'ticketrail_outbox_defer', 'ticketrail_outbox_order')) = 3
-        AND locked_at_call = locks_at_call AND commit_is_off = locks_at_call
     THEN
-        RETURN;
+        IF locked_at_call = locks_at_call AND commit_is_off = locks_at_call THEN
+            RETURN;
+        END IF;
     END IF;
 
     IF installed_in IS NULL THEN
