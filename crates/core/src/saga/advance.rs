@@ -22,7 +22,6 @@ impl Instance {
     pub(crate) fn advance(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
         // Each round begins a step or an undo that was not begun before, turns round, or is the last one.
         loop {
-            self.release_events(txn)?;
             self.advance_items(txn)?;
             let phase = self.phase()?;
             let position = self.record.position();
@@ -60,9 +59,11 @@ impl Instance {
             return self.mark(txn, at, |marks| marks.deferred.insert(at.step));
         }
         self.screen_pivot(txn, at)?;
-        let is_halted_pivot = self.graph.pivot.has(at.step) && self.record.halt_cause().is_some();
-        if Steps(self.record.early).has(at.step) && !is_halted_pivot {
-            return self.start_early(txn, at.step);
+        if Steps(self.record.early).has(at.step) {
+            self.screen_event(txn, at)?;
+            if self.record.halt_cause().is_none() || !self.keeps_signal(at)? {
+                return self.start_early(txn, at.step);
+            }
         }
         self.screen_branch(txn, at)?;
         if let Some(cause) = self.record.halt_cause() {
@@ -80,7 +81,7 @@ impl Instance {
             return self.pause_until(txn, at, until_ms);
         }
         match self.step(at.step)?.kind() {
-            StepKind::Immediate => self.done(txn, at, Why::default()),
+            StepKind::Immediate => self.end_by_itself(txn, at),
             StepKind::Queue | StepKind::Signal | StepKind::Pause => match self.own_key(txn, at)? {
                 Ok(own_key) => {
                     self.note(txn, SagaEventKind::StepStarted, Some(at), Why::default());
@@ -131,7 +132,7 @@ impl Instance {
 
     fn pause_until(&mut self, txn: &mut Txn<'_>, at: At, until_ms: u64) -> Result<(), Fault> {
         if until_ms <= txn.header.cluster_ms {
-            return self.done(txn, at, Why::default());
+            return self.end_by_itself(txn, at);
         }
         self.note(txn, SagaEventKind::StepStarted, Some(at), Why::default());
         let open = OpenStep { wait_until_ms: until_ms, ..OpenStep::new(txn, at, false) };

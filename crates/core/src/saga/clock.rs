@@ -143,7 +143,7 @@ pub(crate) fn fire_limit(txn: &mut Txn<'_>, key: &[u8]) -> Result<(), Fault> {
 pub(crate) fn fire_wait(txn: &mut Txn<'_>, saga: u64, step: u32, due: u64) -> Result<(), Fault> {
     let expects = |record: &SagaRecord| record.open(step.into()).is_some_and(|open| open.wait_until_ms == due);
     let Some(mut saga) = expecting(txn, saga, expects)? else { return Ok(()) };
-    saga.done(txn, step.into(), Why::default())?;
+    saga.end_by_itself(txn, step.into())?;
     saga.advance(txn)?;
     saga.save(txn)
 }

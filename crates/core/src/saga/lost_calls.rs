@@ -4,12 +4,11 @@
 //! Its halts here have the cause `unproven`, but say nothing about its steps: the inboxes are still asked and believed.
 
 use crate::fault::Fault;
-use crate::query::{HaltCause, SagaPhase};
-use crate::saga::announce;
+use crate::query::HaltCause;
 use crate::saga::at::At;
 use crate::saga::definition::StepKind;
-use crate::saga::instance::{Instance, add};
-use crate::saga::steps::Steps;
+use crate::saga::instance::Instance;
+use crate::saga::timeline::Why;
 use crate::state::Txn;
 
 impl Instance {
@@ -30,18 +29,24 @@ impl Instance {
         self.halt(txn, HaltCause::Unproven)
     }
 
-    /// Halts it if it would complete without a worker. One with open checks waits for those.
+    /// Halts it if it would complete without a worker, unless it only follows signals: it then does no work that a cancel would stop.
     pub(crate) fn screen_end(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        let only_follows = self.definition.steps.iter().all(|step| step.kind() == StepKind::Signal);
+        if only_follows { Ok(()) } else { self.halt_unless_checking(txn) }
+    }
+
+    /// One with open checks waits for those.
+    fn halt_unless_checking(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
         if self.awaits_worker() && self.record.checks().is_empty() { self.halt_for_worker(txn) } else { Ok(()) }
     }
 
-    /// The same if it would pass its pivot.
+    /// Halts it if it would pass its pivot without a worker.
     pub(crate) fn screen_pivot(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
         if !self.awaits_worker() || !self.graph.pivot.has(at.step) {
             return Ok(());
         }
         let needs_worker = self.step(at.step)?.kind() == StepKind::Queue && self.is_wanted(txn, at)? != Ok(false);
-        if needs_worker { Ok(()) } else { self.screen_end(txn) }
+        if needs_worker { Ok(()) } else { self.halt_unless_checking(txn) }
     }
 
     /// The window of a step has ended. Halts the saga, and returns true, if it is an optional signal that may have yet to be resent.
@@ -54,30 +59,27 @@ impl Instance {
         Ok(is_early)
     }
 
-    /// Whether a subscriber could hear of progress that the earlier cluster has cancelled.
-    fn holds_events(&self) -> bool {
-        self.awaits_worker() || (self.is_proving() && self.record.halt_cause().is_some())
+    /// Halts it if a step would publish an event by itself: a subscriber may take that for the outcome.
+    pub(crate) fn screen_event(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        if self.awaits_worker() && self.publishes(at)? { self.halt_for_worker(txn) } else { Ok(()) }
     }
 
-    /// Publishes the event of a step that is done. If no worker has done it, the event may have to wait.
-    pub(crate) fn announce(&mut self, txn: &mut Txn<'_>, step: u32) -> Result<(), Fault> {
-        let done = self.step(step)?;
-        let is_held = self.holds_events() && done.kind() != StepKind::Queue && !done.publish.is_empty();
-        if let Some(proof) = self.record.proof.as_mut().filter(|_| is_held) {
-            add(&mut proof.held_events, Steps::of(step));
-            return Ok(());
+    /// Ends a pause or an immediate step, unless its event must wait.
+    pub(crate) fn end_by_itself(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        let was_halted = self.record.halt_cause().is_some();
+        self.screen_event(txn, at)?;
+        match self.record.halt_cause().filter(|_| !was_halted) {
+            Some(cause) => self.stick_halted(txn, at, cause),
+            None => self.done(txn, at, Why::default()),
         }
-        self.release_events(txn)?;
-        announce::done(txn, self, step)
     }
 
-    /// Publishes the events that it has held back, once it goes on.
-    pub(crate) fn release_events(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
-        let goes_on = self.record.phase == i32::from(SagaPhase::Running) && !self.holds_events();
-        let Some(proof) = self.record.proof.as_mut().filter(|_| goes_on) else { return Ok(()) };
-        let mut held = Vec::from_iter(Steps(std::mem::take(&mut proof.held_events)).iter());
-        // A step comes after all that it can see.
-        held.sort_by_key(|step| self.graph.visible_to(*step).iter().count());
-        held.into_iter().try_for_each(|step| announce::done(txn, self, step))
+    /// Whether the signal of a step is kept during a halt, since its end cannot be taken back.
+    pub(crate) fn keeps_signal(&self, at: At) -> Result<bool, Fault> {
+        Ok(self.graph.pivot.has(at.step) || (self.is_proving() && self.publishes(at)?))
+    }
+
+    fn publishes(&self, at: At) -> Result<bool, Fault> {
+        Ok(!self.step(at.step)?.publish.is_empty())
     }
 }

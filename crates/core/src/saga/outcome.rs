@@ -14,7 +14,7 @@ use crate::saga::lost_steps::STEP_UNDONE;
 use crate::saga::message::{self, Withdrawn};
 use crate::saga::steps::Steps;
 use crate::saga::timeline::{EventRecord, Why};
-use crate::saga::{clock, review};
+use crate::saga::{announce, clock, review};
 use crate::state::Txn;
 
 /// The code of a step whose condition, list or time could not be read.
@@ -66,7 +66,7 @@ impl Instance {
         }
         // A worker may finish its step after the saga was cancelled. That is no news for anybody outside.
         let is_news = self.phase()? == SagaPhase::Running && at.item.is_none();
-        if is_news { self.announce(txn, at.step) } else { Ok(()) }
+        if is_news { announce::done(txn, self, at.step) } else { Ok(()) }
     }
 
     /// The undo of a step is done.

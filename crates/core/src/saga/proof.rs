@@ -49,9 +49,6 @@ pub(crate) struct ProofRecord {
     /// Whether it [awaits a worker](crate::saga::lost_calls).
     #[prost(bool, tag = "9")]
     pub awaits_worker: bool,
-    /// The done steps whose events it holds back.
-    #[prost(uint32, tag = "10")]
-    pub held_events: u32,
 }
 
 impl ProofRecord {
@@ -67,7 +64,6 @@ impl ProofRecord {
             unsure,
             pauses,
             awaits_worker,
-            held_events,
         } = self;
         let (unsure, pauses) =
             (numbers.set(unsure), pauses.into_iter().filter_map(|open| numbers.open(open)).collect());
@@ -81,7 +77,6 @@ impl ProofRecord {
             unsure,
             pauses,
             awaits_worker,
-            held_events: numbers.set(held_events),
         }
     }
 }
@@ -140,9 +135,8 @@ impl Instance {
             return Ok(());
         }
         self.withdraw_checks(txn)?;
-        let ProofRecord { unsure, pauses, held_events, .. } = self.record.proof.take().unwrap_or_default();
-        self.record.proof =
-            Some(ProofRecord { unsure, pauses, held_events, awaits_worker: true, ..ProofRecord::default() });
+        let ProofRecord { unsure, pauses, .. } = self.record.proof.take().unwrap_or_default();
+        self.record.proof = Some(ProofRecord { unsure, pauses, awaits_worker: true, ..ProofRecord::default() });
         self.send_checks(txn)?;
         if self.record.checks().is_empty() || is_planted(Bug::OpenStepKept) {
             return Ok(());

@@ -2,8 +2,8 @@
 //! run, and checks that a refusal changes nothing.
 
 mod ended;
+mod events;
 mod foresight;
-mod held_events;
 mod lists;
 mod lost_work;
 mod marked;

@@ -1,4 +1,4 @@
-//! The events of marked sagas, which wait for a worker since a cancel may have been lost.
+//! Marked sagas halt before they publish an event by themselves, since a cancel may have been lost.
 
 use ticketrail_core::command::{CreateTopic, Subscribe, TopicRef};
 use ticketrail_core::query::HaltCause;
@@ -29,24 +29,36 @@ fn restored(steps: Vec<SagaStep>) -> Result<World, String> {
 }
 
 #[test]
-fn an_event_waits_for_a_check_an_ack_or_an_operator_and_is_published_once() -> Done {
-    let confirm = || announced(step("announce", "", ""));
-    let mut checked = restored(vec![pay(), announced(pause()), plain("pack")])?;
-    let mut worked = restored(vec![without_undo(pay()), pause(), confirm(), announced(plain("pack"))])?;
-    let mut halted = restored(vec![without_undo(pay()), pause(), confirm()])?;
-    for world in [&mut checked, &mut worked, &mut halted] {
+fn a_step_that_ends_by_itself_halts_and_publishes_once_after_the_retry() -> Done {
+    for (steps, stuck) in [
+        (vec![pay(), announced(pause())], "cool-off"),
+        (vec![without_undo(pay()), announced(pause())], "cool-off"),
+        (vec![without_undo(pay()), pause(), announced(step("announce", "", ""))], "announce"),
+        (vec![without_undo(pay()), pause(), announced(signal("approve"))], "approve"),
+    ] {
+        let mut world = restored([steps, vec![plain("pack")]].concat())?;
+        if stuck == "approve" {
+            complete(&mut world, "approve", done(""))?;
+        }
         world.pass(6_000)?;
-        is_empty(world, "news");
+        assert_eq!(info(&world)?.halted_by, Some(HaltCause::Unproven), "{stuck}");
+        is_empty(&world, "news");
+        retry(&mut world, stuck)?;
+        if world.messages(VOID).is_ok_and(|checks| !checks.is_empty()) {
+            inbox(&mut world, VOID, &acked(""))?;
+        }
+        inbox(&mut world, "pack", &acked(""))?;
+        assert_eq!((info(&world)?.phase, world.messages("news")?.len()), (Completed, 1), "{stuck}");
     }
-    inbox(&mut checked, VOID, &acked(""))?;
-    assert_eq!(checked.messages("news")?.len(), 1);
-    inbox(&mut checked, "pack", &acked(""))?;
-    inbox(&mut worked, "pack", &acked(""))?;
-    assert_eq!(info(&halted)?.halted_by, Some(HaltCause::Unproven));
-    retry(&mut halted, "announce")?;
-    for (world, events) in [(checked, 1), (worked, 2), (halted, 1)] {
-        assert_eq!((info(&world)?.phase, world.messages("news")?.len()), (Completed, events));
-    }
+    Ok(())
+}
+
+#[test]
+fn it_needs_no_retry_once_a_worker_has_answered() -> Done {
+    let mut world = restored(vec![pay(), announced(pause()), plain("pack")])?;
+    inbox(&mut world, VOID, &acked(""))?;
+    world.pass(6_000)?;
+    assert_eq!((info(&world)?.halted_by, world.messages("news")?.len()), (None, 1));
     Ok(())
 }
 
@@ -64,15 +76,11 @@ fn a_saga_whose_cancel_is_resent_publishes_nothing() -> Done {
 }
 
 #[test]
-fn an_event_that_a_migration_adds_waits_too_and_keeps_its_step_in_the_next_version() -> Done {
+fn an_event_that_a_migration_adds_to_a_running_pause_halts_too() -> Done {
     let mut world = restored(vec![without_undo(pay()), pause(), plain("pack")])?;
     moves(&mut world, vec![without_undo(pay()), announced(pause()), plain("pack")])?;
     world.pass(6_000)?;
-    moves(&mut world, renumbered(vec![without_undo(pay()), announced(pause()), plain("pack")]))?;
-    assert_eq!(info(&world)?.halted_by, Some(HaltCause::Migrated));
-    retry(&mut world, "pack")?;
+    assert_eq!(info(&world)?.halted_by, Some(HaltCause::Unproven));
     is_empty(&world, "news");
-    inbox(&mut world, "pack", &acked(""))?;
-    assert_eq!(world.messages("news")?.len(), 1);
     Ok(())
 }
