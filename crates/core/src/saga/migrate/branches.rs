@@ -59,13 +59,16 @@ impl Branches {
         }
         let mut reader = Reader { txn, saga, versions };
         branches.unreadable = reader.stuck_on_expressions()?;
-        let decided = branches.decided(reader.saga, progress);
+        let mut decided = branches.decided(reader.saga, progress);
         branches.under_way = decided.iter().filter(|step| !step.is_done).map(|step| step.at).collect();
         let outer: Steps = decided.iter().filter(|step| step.at.item.is_none()).map(|step| step.at.step).collect();
         let settled = outer | Steps(reader.saga.record.early) | reader.saga.record.marks().done;
         reader.check_outputs(settled, |at| decided.iter().any(|known| known.at == at))?;
         let differences = reader.differences(settled)?;
         if !differences.is_empty() {
+            // A step that was completed early counts as done whatever its condition says, so it has taken its branch too.
+            let early = Steps(reader.saga.record.early).without(reader.saga.record.marks().failed);
+            decided.extend(early.iter().map(|step| Decision { at: step.into(), was_wanted: true, is_done: true }));
             reader.check_decisions(&decided, &differences)?;
         }
         if progress.is_restored && !reader.saga.can_still_prove() {

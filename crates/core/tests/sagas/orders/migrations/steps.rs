@@ -118,6 +118,18 @@ fn an_order_takes_neither_both_arms_of_a_branch_nor_none() -> Done {
 }
 
 #[test]
+fn a_step_that_was_completed_early_has_taken_its_branch() -> Done {
+    let branch = |limit: u32| {
+        let (large, small) = (format!("input.total > {limit}"), format!("input.total <= {limit}"));
+        vec![plain("pack"), when(&large, signal("card")), when(&small, plain("invoice"))]
+    };
+    let mut world = started(branch(10), ORDER)?;
+    complete(&mut world, "card", done(""))?;
+    stays(&mut world, branch(50), BranchChanged, "card")?;
+    moves(&mut world, branch(20)).map(drop)
+}
+
+#[test]
 fn the_stored_data_must_be_readable_for_the_target() -> Done {
     let mut world = started(vec![pay(), plain("pack")], ORDER)?;
     answer(&mut world, PAY, &acked(r#"{"risk": "low"}"#))?;
