@@ -59,11 +59,9 @@ impl Instance {
             return self.mark(txn, at, |marks| marks.deferred.insert(at.step));
         }
         self.screen_pivot(txn, at)?;
-        if Steps(self.record.early).has(at.step) {
-            self.screen_event(txn, at)?;
-            if self.record.halt_cause().is_none() || !self.keeps_signal(at)? {
-                return self.start_early(txn, at.step);
-            }
+        let is_halted_pivot = self.graph.pivot.has(at.step) && self.record.halt_cause().is_some();
+        if Steps(self.record.early).has(at.step) && !is_halted_pivot {
+            return self.start_early(txn, at.step);
         }
         self.screen_branch(txn, at)?;
         if let Some(cause) = self.record.halt_cause() {

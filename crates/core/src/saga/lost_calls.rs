@@ -59,27 +59,12 @@ impl Instance {
         Ok(is_early)
     }
 
-    /// Halts it if a step would publish an event by itself: a subscriber may take that for the outcome.
-    pub(crate) fn screen_event(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
-        if self.awaits_worker() && self.publishes(at)? { self.halt_for_worker(txn) } else { Ok(()) }
-    }
-
-    /// Ends a pause or an immediate step, unless its event must wait.
+    /// Ends a pause or an immediate step. If that would publish an event, it halts instead: a subscriber may take it for the outcome.
     pub(crate) fn end_by_itself(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
-        let was_halted = self.record.halt_cause().is_some();
-        self.screen_event(txn, at)?;
-        match self.record.halt_cause().filter(|_| !was_halted) {
-            Some(cause) => self.stick_halted(txn, at, cause),
-            None => self.done(txn, at, Why::default()),
+        if self.awaits_worker() && self.record.halt_cause().is_none() && !self.step(at.step)?.publish.is_empty() {
+            self.halt_for_worker(txn)?;
+            return self.stick_halted(txn, at, HaltCause::Unproven);
         }
-    }
-
-    /// Whether the signal of a step is kept during a halt, since its end cannot be taken back.
-    pub(crate) fn keeps_signal(&self, at: At) -> Result<bool, Fault> {
-        Ok(self.graph.pivot.has(at.step) || (self.is_proving() && self.publishes(at)?))
-    }
-
-    fn publishes(&self, at: At) -> Result<bool, Fault> {
-        Ok(!self.step(at.step)?.publish.is_empty())
+        self.done(txn, at, Why::default())
     }
 }

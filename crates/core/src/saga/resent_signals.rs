@@ -11,19 +11,20 @@ use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
 use crate::state::Txn;
 
-/// Whether a call is such a signal: one for the pivot, one that would publish an event during a halt, or a failure that
-/// the cause `unproven`, `migrated` or `deadline` would hide.
+/// Whether a call is such a signal: one for the pivot, or a failure that the cause `unproven`, `migrated` or `deadline` would hide.
 pub(super) fn is_kept(saga: &Instance, at: At, part: &CompleteStep, result: &StepResult) -> Result<bool, Fault> {
     if part.undo || part.give_up || !saga.is_proving() || saga.step(at.step)?.kind() != StepKind::Signal {
         return Ok(false);
     }
-    let (is_pivot, is_done) = (saga.graph.pivot.has(at.step), Steps(saga.record.done).has(at.step));
+    let is_pivot = saga.graph.pivot.has(at.step);
     Ok(match (saga.record.halt_cause(), result) {
         (None, _) => is_pivot && saga.record.open(at).is_none(),
-        (Some(cause), StepResult::Done(_)) => saga.keeps_signal(at)? && !is_done && cause != HaltCause::Undone,
+        (Some(cause), StepResult::Done(_)) => is_pivot && cause != HaltCause::Undone,
         (Some(cause), StepResult::Failed(_)) => {
             let matters = is_pivot || saga.fails_saga(at)? || saga.record.is_halted_at(at);
-            matches!(cause, HaltCause::Unproven | HaltCause::Migrated | HaltCause::Deadline) && matters && !is_done
+            matches!(cause, HaltCause::Unproven | HaltCause::Migrated | HaltCause::Deadline)
+                && matters
+                && !Steps(saga.record.done).has(at.step)
         }
     })
 }

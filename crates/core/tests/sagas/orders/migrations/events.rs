@@ -3,7 +3,6 @@
 use ticketrail_core::command::{CreateTopic, Subscribe, TopicRef};
 use ticketrail_core::query::HaltCause;
 
-use super::super::marked::force;
 use super::super::proof::inbox;
 use super::*;
 
@@ -34,12 +33,8 @@ fn a_step_that_ends_by_itself_halts_and_publishes_once_after_the_retry() -> Done
         (vec![pay(), announced(pause())], "cool-off"),
         (vec![without_undo(pay()), announced(pause())], "cool-off"),
         (vec![without_undo(pay()), pause(), announced(step("announce", "", ""))], "announce"),
-        (vec![without_undo(pay()), pause(), announced(signal("approve"))], "approve"),
     ] {
         let mut world = restored([steps, vec![plain("pack")]].concat())?;
-        if stuck == "approve" {
-            complete(&mut world, "approve", done(""))?;
-        }
         world.pass(6_000)?;
         assert_eq!(info(&world)?.halted_by, Some(HaltCause::Unproven), "{stuck}");
         is_empty(&world, "news");
@@ -59,19 +54,6 @@ fn it_needs_no_retry_once_a_worker_has_answered() -> Done {
     inbox(&mut world, VOID, &acked(""))?;
     world.pass(6_000)?;
     assert_eq!((info(&world)?.halted_by, world.messages("news")?.len()), (None, 1));
-    Ok(())
-}
-
-#[test]
-fn a_saga_whose_cancel_is_resent_publishes_nothing() -> Done {
-    let mut world = restored(vec![pay(), announced(signal("approve")), plain("pack")])?;
-    cancel(&mut world)?;
-    inbox(&mut world, VOID, &acked(""))?;
-    complete(&mut world, "approve", done(""))?;
-    force(&mut world)?;
-    inbox(&mut world, VOID, &acked(""))?;
-    assert_eq!(info(&world)?.phase, Compensated);
-    is_empty(&world, "news");
     Ok(())
 }
 
