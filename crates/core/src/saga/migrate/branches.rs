@@ -66,8 +66,8 @@ impl Branches {
         reader.check_outputs(settled, |at| decided.iter().any(|known| known.at == at))?;
         let differences = reader.differences(settled)?;
         if !differences.is_empty() {
-            // A step that was completed early counts as done whatever its condition says, so it has taken its branch too.
-            let early = Steps(reader.saga.record.early).without(reader.saga.record.marks().failed);
+            // A step that has ended early is never skipped, whatever its condition says, so it has taken its branch too.
+            let early = Steps(reader.saga.record.early);
             decided.extend(early.iter().map(|step| Decision { at: step.into(), was_wanted: true, is_done: true }));
             reader.check_decisions(&decided, &differences)?;
         }
@@ -200,7 +200,12 @@ impl Reader<'_, '_> {
             let is_switched_off = target.expressions.when(number).is_some_and(|when| when.reads().is_empty());
             let rivals = differences.iter().filter(|difference| is_switched_off || !difference.is_for_all);
             if !agrees && let Some(other) = self.affected(*at, decided, rivals)? {
-                let (name, what) = (&old.name, if *was_wanted { "has begun" } else { "was skipped" });
+                let what = match (Steps(self.saga.record.early).has(at.step), *was_wanted) {
+                    (true, _) => "has ended before its turn",
+                    (false, true) => "has begun",
+                    (false, false) => "was skipped",
+                };
+                let name = &old.name;
                 let text = format!(
                     "step {name} {what}, which the target's condition does not agree with, and the target also changes whether \
                      {other} runs; the saga could take both branches or neither, so let it end in its version"
@@ -235,5 +240,5 @@ impl Reader<'_, '_> {
 
 /// Whether anything outside the saga depends on a step being carried out.
 fn does_work(step: &SagaStep) -> bool {
-    step.kind().has_output() || step.kind() == StepKind::Each
+    step.kind().has_output() || step.kind() == StepKind::Each || !step.publish.is_empty()
 }

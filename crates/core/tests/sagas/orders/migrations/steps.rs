@@ -121,12 +121,24 @@ fn an_order_takes_neither_both_arms_of_a_branch_nor_none() -> Done {
 fn a_step_that_was_completed_early_has_taken_its_branch() -> Done {
     let branch = |limit: u32| {
         let (large, small) = (format!("input.total > {limit}"), format!("input.total <= {limit}"));
-        vec![plain("pack"), when(&large, signal("card")), when(&small, plain("invoice"))]
+        vec![plain("pack"), when(&large, optional(signal("card"))), when(&small, plain("invoice"))]
     };
-    let mut world = started(branch(10), ORDER)?;
-    complete(&mut world, "card", done(""))?;
-    stays(&mut world, branch(50), BranchChanged, "card")?;
-    moves(&mut world, branch(20)).map(drop)
+    for result in [done(""), StepResult::Failed(failure("NO"))] {
+        let mut world = started(branch(10), ORDER)?;
+        complete(&mut world, "card", result)?;
+        stays(&mut world, branch(50), BranchChanged, "card")?;
+        moves(&mut world, branch(20))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_step_that_only_publishes_is_a_branch_too() -> Done {
+    let invoice = || when("input.total <= 50", SagaStep { publish: "invoices".into(), ..step("invoice", "", "") });
+    let with = || vec![when("input.total > 50", plain("card")), plain("pack"), invoice()];
+    let without = || vec![plain("card"), plain("pack")];
+    stays(&mut started(without(), ORDER)?, with(), BranchChanged, "card")?;
+    stays(&mut started(with(), ORDER)?, without(), BranchChanged, "card")
 }
 
 #[test]
