@@ -66,9 +66,7 @@ impl Branches {
         reader.check_outputs(settled, |at| decided.iter().any(|known| known.at == at))?;
         let differences = reader.differences(settled)?;
         if !differences.is_empty() {
-            // A step that has ended early is never skipped, whatever its condition says, so it has taken its branch too.
-            let early = Steps(reader.saga.record.early);
-            decided.extend(early.iter().map(|step| Decision { at: step.into(), was_wanted: true, is_done: true }));
+            decided.extend(reader.ended_unasked(progress)?);
             reader.check_decisions(&decided, &differences)?;
         }
         if progress.is_restored && !reader.saga.can_still_prove() {
@@ -82,7 +80,7 @@ impl Branches {
         let record = &saga.record;
         let mut decided = Vec::new();
         let mut add = |item: Option<Item>, begun: Steps, marks: Marks| {
-            // A step that was given up may have failed on its condition.
+            // A step that was given up may have failed on its condition: see `ended_unasked`.
             for at in begun.without(marks.given_up).iter().map(|step| At { step, item }) {
                 if !self.unreadable.contains(&at) {
                     decided.push(Decision {
@@ -136,6 +134,21 @@ fn check_restored(
 }
 
 impl Reader<'_, '_> {
+    /// The steps that have taken their branch although their marks do not say that they were wanted: those that have ended early, which
+    /// are never skipped, and those that were given up for another cause than their condition.
+    fn ended_unasked(&mut self, progress: &Progress) -> Result<Vec<Decision>, Fault> {
+        let mut steps = Vec::from_iter(Steps(self.saga.record.early).iter().map(At::from));
+        let of_items = progress.items.iter().map(|(item, marks)| (Some(*item), *marks));
+        for (item, marks) in of_items.chain([(None, self.saga.record.marks())]) {
+            for step in marks.given_up.iter() {
+                if !matches!(self.decide(&self.versions.source, step, item)?, Err(Undecided::Error(_))) {
+                    steps.push(At { step, item });
+                }
+            }
+        }
+        Ok(steps.into_iter().map(|at| Decision { at, was_wanted: true, is_done: true }).collect())
+    }
+
     /// The steps that are still to come, and that the two versions may not both carry out.
     fn differences(&mut self, settled: Steps) -> Result<Vec<Difference>, Fault> {
         let Versions { source, target, numbers } = self.versions;
@@ -185,7 +198,9 @@ impl Reader<'_, '_> {
             let Some((number, old)) = numbers.step(at.step).zip(source.definition.step(at.step)) else { continue };
             let is_same = target.definition.step(number).is_some_and(|new| new.when == old.when);
             // After an earlier migration, the step may have been decided by a third version.
-            if is_same && self.saga.record.migration.is_none() {
+            // The condition of an early step may read what is still to come.
+            let is_early = Steps(self.saga.record.early).has(at.step);
+            if is_same && self.saga.record.migration.is_none() && !is_early {
                 continue;
             }
             let agrees = match self.decide(target, number, at.item)? {
@@ -193,14 +208,15 @@ impl Reader<'_, '_> {
                 Ok(true) if old.kind() == StepKind::Each && !was_wanted => {
                     self.decide(source, at.step, None)? == Ok(true)
                 }
+                Ok(false) if is_early => self.decide(source, at.step, None)? == Ok(false),
                 Ok(is_wanted) => is_wanted == *was_wanted,
-                Err(Undecided::Error(_) | Undecided::NotKnown) => is_same,
+                Err(Undecided::Error(_) | Undecided::NotKnown) => is_same && !is_early,
             };
             // A step for every saga is not the other branch of one that some sagas still take.
             let is_switched_off = target.expressions.when(number).is_some_and(|when| when.reads().is_empty());
             let rivals = differences.iter().filter(|difference| is_switched_off || !difference.is_for_all);
             if !agrees && let Some(other) = self.affected(*at, decided, rivals)? {
-                let what = match (Steps(self.saga.record.early).has(at.step), *was_wanted) {
+                let what = match (is_early, *was_wanted) {
                     (true, _) => "has ended before its turn",
                     (false, true) => "has begun",
                     (false, false) => "was skipped",

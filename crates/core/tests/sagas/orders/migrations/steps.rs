@@ -1,7 +1,7 @@
 //! Steps are added, removed, reordered and changed.
 
 use MigrationCause::{BranchChanged, KindChanged, NowRequired, OrderChanged, PivotMoved, StepRemoved, Unreadable};
-use ticketrail_core::command::{CreateTopic, Subscribe, TopicRef};
+use ticketrail_core::command::{CompleteStep, CreateTopic, Subscribe, TopicRef};
 use ticketrail_core::query::SagaEventKind;
 
 use super::*;
@@ -130,6 +130,37 @@ fn a_step_that_was_completed_early_has_taken_its_branch() -> Done {
         moves(&mut world, branch(20))?;
     }
     Ok(())
+}
+
+#[test]
+fn the_condition_of_an_early_step_may_read_a_step_that_the_target_decides_otherwise() -> Done {
+    let branch = |limit: u32| {
+        let check = when(&format!("input.total > {limit}"), plain("check"));
+        vec![
+            plain("pack"),
+            check,
+            when("steps.check.done", signal("card")),
+            when("steps.check.skipped", plain("invoice")),
+        ]
+    };
+    let mut world = started(branch(10), ORDER)?;
+    complete(&mut world, "card", done(""))?;
+    stays(&mut world, branch(50), BranchChanged, "card")
+}
+
+#[test]
+fn a_step_that_was_given_up_has_taken_its_branch() -> Done {
+    let branch = |limit: u32| {
+        let (large, small) = (format!("input.total > {limit}"), format!("input.total <= {limit}"));
+        vec![pivot(), when(&large, plain("card")), plain("pack"), when(&small, plain("invoice"))]
+    };
+    let mut world = started(branch(10), ORDER)?;
+    answer(&mut world, "card", &rejected())?;
+    let result = Some(StepResult::Failed(failure("NO")));
+    let give_up = CompleteStep { step: "card".into(), result, give_up: true, ..CompleteStep::default() };
+    change(&mut world, SagaVerb::Complete(give_up))?;
+    stays(&mut world, branch(50), BranchChanged, "card")?;
+    moves(&mut world, branch(20)).map(drop)
 }
 
 #[test]
