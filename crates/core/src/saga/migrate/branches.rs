@@ -134,6 +134,14 @@ fn check_restored(
 }
 
 impl Reader<'_, '_> {
+    /// What the version that has decided a step says of it. After an earlier migration, that may be a third version, which is not known.
+    fn decided_as(&mut self, step: u32, item: Option<Item>) -> Result<Result<bool, Undecided>, Fault> {
+        if self.saga.record.migration.is_some() {
+            return Ok(Err(Undecided::NotKnown));
+        }
+        self.decide(&self.versions.source, step, item)
+    }
+
     /// The steps that have taken their branch although their marks do not say that they were wanted: those that have ended early, which
     /// are never skipped, and those that were given up for another cause than their condition.
     fn ended_unasked(&mut self, progress: &Progress) -> Result<Vec<Decision>, Fault> {
@@ -141,7 +149,8 @@ impl Reader<'_, '_> {
         let of_items = progress.items.iter().map(|(item, marks)| (Some(*item), *marks));
         for (item, marks) in of_items.chain([(None, self.saga.record.marks())]) {
             for step in marks.given_up.iter() {
-                if !matches!(self.decide(&self.versions.source, step, item)?, Err(Undecided::Error(_))) {
+                let is_unreadable = matches!(self.decided_as(step, item)?, Err(Undecided::Error(_)));
+                if !is_unreadable || marks.unknown.has(step) {
                     steps.push(At { step, item });
                 }
             }
@@ -165,7 +174,7 @@ impl Reader<'_, '_> {
         for (step, new) in (0u32..).zip(&target.definition.steps).filter(|(step, _)| !kept.has(*step)) {
             let is_left_out = target.graph.each_of(step).is_some_and(|each| numbers.steps(done).has(each));
             if does_work(new) && !is_left_out && self.decide(target, step, None)? != Ok(false) {
-                let is_for_all = new.when.is_empty() && new.each.is_empty();
+                let is_for_all = new.when.is_empty() && new.each.is_empty() && target.graph.each_of(step).is_none();
                 found.push(Difference { name: new.name.clone(), each: None, is_added: true, is_for_all });
             }
         }
@@ -180,7 +189,8 @@ impl Reader<'_, '_> {
         else {
             return Ok(does_work(old) && self.decide(source, step, item)? != Ok(false));
         };
-        let is_same_work = old.each == new.each && old.kind() == new.kind();
+        let is_same_work =
+            old.each == new.each && old.kind() == new.kind() && old.publish.is_empty() == new.publish.is_empty();
         if old.when == new.when && is_same_work {
             return Ok(false);
         }
@@ -205,10 +215,8 @@ impl Reader<'_, '_> {
             }
             let agrees = match self.decide(target, number, at.item)? {
                 // An empty list is skipped although it is wanted.
-                Ok(true) if old.kind() == StepKind::Each && !was_wanted => {
-                    self.decide(source, at.step, None)? == Ok(true)
-                }
-                Ok(false) if is_early => self.decide(source, at.step, None)? == Ok(false),
+                Ok(true) if old.kind() == StepKind::Each && !was_wanted => self.decided_as(at.step, None)? == Ok(true),
+                Ok(false) if is_early => self.decided_as(at.step, None)? == Ok(false),
                 Ok(is_wanted) => is_wanted == *was_wanted,
                 Err(Undecided::Error(_) | Undecided::NotKnown) => is_same && !is_early,
             };

@@ -164,6 +164,33 @@ fn a_step_that_was_given_up_has_taken_its_branch() -> Done {
 }
 
 #[test]
+fn a_version_in_between_does_not_hide_how_an_early_step_was_decided() -> Done {
+    let large = || when("input.total > 50", signal("card"));
+    let mut world = started(vec![plain("pack"), signal("card")], ORDER)?;
+    complete(&mut world, "card", done(""))?;
+    moves(&mut world, vec![plain("pack"), large()])?;
+    stays(&mut world, vec![plain("pack"), large(), when("input.total <= 50", plain("invoice"))], BranchChanged, "card")
+}
+
+#[test]
+fn a_branch_can_gain_its_work_as_an_event_or_an_inner_step() -> Done {
+    let small = || when("input.total <= 50", step("invoice", "", ""));
+    let lines = |inner| {
+        let mut list = each("lines", "input.lines", inner);
+        list[0].when = small().when;
+        list
+    };
+    for (before, after) in [
+        (vec![small()], vec![SagaStep { publish: "invoices".into(), ..small() }]),
+        (lines(vec![plain("wrap")]), lines(vec![plain("wrap"), plain("invoice")])),
+    ] {
+        let mut world = started([vec![plain("card")], before].concat(), r#"{"total": 30, "lines": [1]}"#)?;
+        stays(&mut world, [vec![when("input.total > 50", plain("card"))], after].concat(), BranchChanged, "card")?;
+    }
+    Ok(())
+}
+
+#[test]
 fn a_step_that_only_publishes_is_a_branch_too() -> Done {
     let invoice = || when("input.total <= 50", SagaStep { publish: "invoices".into(), ..step("invoice", "", "") });
     let with = || vec![when("input.total > 50", plain("card")), plain("pack"), invoice()];
