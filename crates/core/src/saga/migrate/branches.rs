@@ -215,7 +215,9 @@ impl Reader<'_, '_> {
             }
             let agrees = match self.decide(target, number, at.item)? {
                 // An empty list is skipped although it is wanted.
-                Ok(true) if old.kind() == StepKind::Each && !was_wanted => self.decided_as(at.step, None)? == Ok(true),
+                Ok(true) if old.kind() == StepKind::Each && !was_wanted => {
+                    self.saga.list(self.txn, at.step)?.is_ok_and(|(_, items)| items.is_empty())
+                }
                 Ok(false) if is_early => self.decided_as(at.step, None)? == Ok(false),
                 Ok(is_wanted) => is_wanted == *was_wanted,
                 Err(Undecided::Error(_) | Undecided::NotKnown) => is_same && !is_early,

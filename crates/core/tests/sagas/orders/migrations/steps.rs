@@ -191,6 +191,14 @@ fn a_branch_can_gain_its_work_as_an_event_or_an_inner_step() -> Done {
 }
 
 #[test]
+fn an_empty_list_is_no_other_branch_in_a_second_migration() -> Done {
+    let steps = |rest| [each("gifts", "input.gifts", vec![plain("wrap")]), vec![plain("pack")], rest].concat();
+    let mut world = started(steps(vec![]), r#"{"total": 30, "gifts": []}"#)?;
+    moves(&mut world, steps(vec![plain("mail")]))?;
+    moves(&mut world, steps(vec![when("input.total > 50", plain("mail"))])).map(drop)
+}
+
+#[test]
 fn a_step_that_only_publishes_is_a_branch_too() -> Done {
     let invoice = || when("input.total <= 50", SagaStep { publish: "invoices".into(), ..step("invoice", "", "") });
     let with = || vec![when("input.total > 50", plain("card")), plain("pack"), invoice()];
