@@ -21,26 +21,22 @@ impl Instance {
         self.record.proof.iter_mut().for_each(|proof| proof.awaits_worker = false);
     }
 
-    fn halt_for_worker(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
-        if self.record.halt_cause().is_some() {
-            return Ok(());
-        }
-        self.record.keep_pauses();
-        self.halt(txn, HaltCause::Unproven)
-    }
-
-    /// Halts it if it would complete without a worker, unless it only follows signals: it then does no work that a cancel would stop.
+    /// Halts the saga if it would complete without a worker, unless it only follows signals: it then does no work that a cancel would stop.
     pub(crate) fn screen_end(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
         let only_follows = self.definition.steps.iter().all(|step| step.kind() == StepKind::Signal);
         if only_follows { Ok(()) } else { self.halt_unless_checking(txn) }
     }
 
-    /// One with open checks waits for those.
+    /// A saga with open checks waits for those.
     fn halt_unless_checking(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
-        if self.awaits_worker() && self.record.checks().is_empty() { self.halt_for_worker(txn) } else { Ok(()) }
+        if self.awaits_worker() && self.record.checks().is_empty() {
+            self.halt_unless_halted(txn, HaltCause::Unproven)
+        } else {
+            Ok(())
+        }
     }
 
-    /// Halts it if it would pass its pivot without a worker.
+    /// Halts the saga if it would pass its pivot without a worker.
     pub(crate) fn screen_pivot(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
         if !self.awaits_worker() || !self.graph.pivot.has(at.step) {
             return Ok(());
@@ -54,15 +50,16 @@ impl Instance {
         let step = self.step(at.step)?;
         let is_early = self.awaits_worker() && step.kind() == StepKind::Signal && step.optional;
         if is_early {
-            self.halt_for_worker(txn)?;
+            self.halt_unless_halted(txn, HaltCause::Unproven)?;
         }
         Ok(is_early)
     }
 
-    /// Ends a pause or an immediate step. If that would publish an event, it halts instead: a subscriber may take it for the outcome.
+    /// Ends a pause or an immediate step. If that would publish an event, the saga halts instead: a subscriber may take the event
+    /// for the outcome.
     pub(crate) fn end_by_itself(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
         if self.awaits_worker() && self.record.halt_cause().is_none() && !self.step(at.step)?.publish.is_empty() {
-            self.halt_for_worker(txn)?;
+            self.halt_unless_halted(txn, HaltCause::Unproven)?;
             return self.stick_halted(txn, at, HaltCause::Unproven);
         }
         self.done(txn, at, Why::default())

@@ -360,11 +360,17 @@ impl Instance {
     /// Halts it if a step lacks proof, or a new version has changed one. An earlier halt keeps its cause, so that a retry which is meant
     /// for that cause vouches for nothing.
     pub(crate) fn halt_if_unproven(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
-        let cause = match self.record.halt_cause() {
-            None if self.record.unconfirmed_changes().is_some() && self.is_proving() => HaltCause::Migrated,
-            None if self.is_unproven() => HaltCause::Unproven,
-            None | Some(_) => return Ok(()),
-        };
+        if self.record.unconfirmed_changes().is_some() && self.is_proving() {
+            return self.halt_unless_halted(txn, HaltCause::Migrated);
+        }
+        if self.is_unproven() { self.halt_unless_halted(txn, HaltCause::Unproven) } else { Ok(()) }
+    }
+
+    /// Halts the saga, whose pauses keep their ends. An earlier halt keeps its cause.
+    pub(super) fn halt_unless_halted(&mut self, txn: &mut Txn<'_>, cause: HaltCause) -> Result<(), Fault> {
+        if self.record.halt_cause().is_some() {
+            return Ok(());
+        }
         self.record.keep_pauses();
         self.halt(txn, cause)
     }

@@ -25,8 +25,8 @@ pub(super) enum Rule {
     Listed,
     /// No saga completes unasked without an optional step that a lost cluster has refunded.
     RefundIsSeen,
-    /// Where all workers have inboxes and answer, nobody is asked for proof, unless a payment depends on an optional step without an undo,
-    /// or the first step is the pivot, and a signal.
+    /// Where all workers have inboxes and answer, no operator is asked for proof, unless a payment depends on an optional step without
+    /// an undo, or the first step is the pivot, and a signal.
     InboxesSuffice,
     /// Each saga ends, and completes exactly if its order has shipped.
     EndsAsInLedger,
