@@ -285,9 +285,22 @@ impl Deed {
                 Some(Self::new("delete saga definition", saga.namespace, saga.name, String::new()))
             }
             // A record for each saga would evict all others. The timelines say which have moved.
-            Command::MigrateSaga(MigrateSaga { saga, version, ids, shadow, reason, allow_repeats, identity: _ }) => {
+            Command::MigrateSaga(MigrateSaga {
+                saga,
+                version,
+                ids,
+                shadow,
+                reason,
+                allow_repeats,
+                allow_branch_changes,
+                identity: _,
+            }) => {
                 let saga = saga.clone().unwrap_or_default();
-                let flags = [(shadow, " shadow"), (allow_repeats, " allow_repeats")];
+                let flags = [
+                    (shadow, " shadow"),
+                    (allow_repeats, " allow_repeats"),
+                    (allow_branch_changes, " allow_branch_changes"),
+                ];
                 let flags: String = flags.into_iter().filter(|(is_set, _)| **is_set).map(|(_, flag)| flag).collect();
                 let details = format!("version={version}{flags}");
                 let saga_id = if let [id] = ids.as_slice() { id.clone() } else { String::new() };

@@ -58,6 +58,13 @@ impl Migration {
         self
     }
 
+    /// Also moves the sagas that would be refused as [`BranchChanged`](MigrationCause::BranchChanged). If a changed step that a saga has
+    /// decided and one that is not done are alternatives, it takes both or neither.
+    pub fn allow_branch_changes(mut self) -> Self {
+        self.request.allow_branch_changes = true;
+        self
+    }
+
     /// Only says what would happen, and changes nothing. It needs only the permission `view`.
     pub fn dry_run(mut self) -> Self {
         self.request.dry_run = true;
@@ -282,7 +289,8 @@ pub enum MigrationCause {
     NowRequired,
     /// An `each` that has begun has another list, or other inner steps.
     ListChanged,
-    /// The target would have taken another branch, so the saga could take both or neither.
+    /// The target differs both in a step that the saga has decided and in one that is not done, so the saga could take both branches or
+    /// neither: see [`Migration::allow_branch_changes`].
     BranchChanged,
     /// The target cannot read the saga's input, or one of its outputs.
     Unreadable,

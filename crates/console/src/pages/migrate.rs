@@ -3,9 +3,11 @@
 //! A request does a bounded part of the work, and its page has a form that goes on from there. The console keeps nothing in
 //! between. A saga that has moved is not chosen again, so it is always safe to start over.
 //!
-//! - `difference`: what differs between two versions; `walk`: finds the sagas and sends them; `tally`: what has become of them.
+//! - `difference`: what differs between two versions; `walk`: finds the sagas and sends them; `tally`: what has become of them;
+//!   `risk`: the refusals that a person can overrule.
 
 mod difference;
+mod risk;
 mod tally;
 mod walk;
 
@@ -19,8 +21,9 @@ use axum::routing::{MethodRouter, get};
 use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 use ticketrail_client::Reason;
-use ticketrail_client::saga::{DefinitionInfo, Migration, MigrationCause, SagaInfo};
+use ticketrail_client::saga::{DefinitionInfo, Migration, SagaInfo};
 
+use self::risk::Risk;
 use self::walk::{Scope, Seen, Walk};
 use super::stuck::Cause;
 use crate::act::reason_field;
@@ -89,8 +92,8 @@ struct Carried {
     stored_at: SystemTime,
     /// What the person has confirmed. `None`: the walk is a dry run.
     confirmed: Option<Seen>,
-    /// Whether the person has included the sagas that would be refused with `may_repeat`.
-    allows_repeats: bool,
+    /// The refusals that the person has overruled.
+    allowed: Vec<Risk>,
     walk: Walk,
 }
 
@@ -136,7 +139,7 @@ impl Migrating {
             return Err(Problem::Asked(text.to_owned()));
         }
         let carried =
-            carried.unwrap_or(Carried { to, stored_at, confirmed: None, allows_repeats: false, walk: Walk::default() });
+            carried.unwrap_or(Carried { to, stored_at, confirmed: None, allowed: Vec::new(), walk: Walk::default() });
         Ok(Self { look: look.clone(), definition: asked.definition, scope, target, carried })
     }
 
@@ -193,7 +196,7 @@ impl Migrating {
             section.outcome {
                 h2 { "Dry run" }
                 (self.outcome())
-                (self.repeats())
+                @for risk in Risk::ALL { (self.offer(risk)) }
                 @if !walk.is_finished {
                     form.notice.wait.warn method="post" action=(self.url()) {
                         div {
@@ -218,18 +221,18 @@ impl Migrating {
         Ok(Page { title, tab: Tab::Sagas, head, ..Page::default() })
     }
 
-    /// Offers a dry run that includes the sagas whose work may be repeated, or warns that this one does.
-    fn repeats(&self) -> Markup {
-        let risk = "The new queue's worker does that work again, unless it shares an inbox with the old one.";
-        let with_repeats = Carried { allows_repeats: true, walk: Walk::default(), ..self.carried.clone() };
+    /// Offers a dry run that includes the sagas with a risk, or warns that this one does.
+    fn offer(&self, risk: Risk) -> Markup {
+        let allowed = [self.carried.allowed.as_slice(), &[risk]].concat();
+        let with_risk = Carried { allowed, walk: Walk::default(), ..self.carried.clone() };
         html! {
-            @if self.carried.allows_repeats {
-                div.notice.warn { div { strong { "This includes work that a worker of an old queue may have done." } " " (risk) } }
-            } @else if self.carried.walk.tally.has_refused(MigrationCause::MayRepeat) {
+            @if self.carried.allowed.contains(&risk) {
+                div.notice.warn { (risk.warning(true)) }
+            } @else if self.carried.walk.tally.has_refused(risk.cause()) {
                 form.notice.warn method="post" action=(self.url()) {
-                    div { strong { "First find out whether the work that could repeat is already done." } " " (risk) }
-                    input type="hidden" name="carried" value=(link::packed(&with_repeats));
-                    button { "Allow repeats" }
+                    (risk.warning(false))
+                    input type="hidden" name="carried" value=(link::packed(&with_risk));
+                    button { (risk.button()) }
                 }
             }
         }
@@ -270,9 +273,9 @@ impl Migrating {
             Scope::All => (vec![definition], "--all "),
             Scope::Stuck(_) => return html! {},
         };
-        let repeats = if self.carried.allows_repeats { "--allow-repeats " } else { "" };
+        let allowed = self.carried.allowed.iter().flat_map(|risk| [risk.option(), " "]).collect::<String>();
         rail::shown(
-            &rail::command(&self.look, "saga migrate", &arguments, &format!("--to {to} {which}{repeats}{WHY}")),
+            &rail::command(&self.look, "saga migrate", &arguments, &format!("--to {to} {which}{allowed}{WHY}")),
             WHY,
         )
     }
@@ -354,10 +357,9 @@ async fn advance(look: &Look, uri: &Uri, said: Option<Said>) -> Result<(StatusCo
         return Ok((StatusCode::CONFLICT, too_old()));
     }
     let (mut migrating, said) = (Migrating::read(look, uri, carried).await?, said.unwrap_or_default());
-    let Migrating { definition, scope, carried: Carried { to, confirmed, allows_repeats, walk, .. }, .. } =
-        &mut migrating;
-    let (to, confirmed, allows_repeats) = (*to, confirmed.as_ref(), *allows_repeats);
-    let task = walk::Task { look, definition, scope, to, confirmed, allows_repeats, reason: &said.reason };
+    let Migrating { definition, scope, carried: Carried { to, confirmed, allowed, walk, .. }, .. } = &mut migrating;
+    let (to, confirmed, allowed) = (*to, confirmed.as_ref(), allowed.as_slice());
+    let task = walk::Task { look, definition, scope, to, confirmed, allowed, reason: &said.reason };
     if task.confirmed.is_none() {
         let problem = walk.advance(&task, said.stop()).await.err().map(Problem::from);
         let status = problem.as_ref().map_or(StatusCode::OK, Problem::status);

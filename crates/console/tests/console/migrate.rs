@@ -119,6 +119,20 @@ async fn refusals_are_grouped_by_cause_and_are_no_success() {
 }
 
 #[tokio::test]
+async fn a_person_can_allow_branch_changes() {
+    let site = forgetful(["o-1"]).await;
+    next(&site, "charges").await.ack().await.expect("paid");
+    define(&site, [Step::queue("pay", "cards"), Step::signal("accept"), Step::queue("mail", "mails")]).await;
+    let (_, question) = site.get(ALL).await;
+    says(&question, &["1 saga <span class=\"chip bad\">branch_changed", "Allow branch changes"]);
+    assert!(!question.contains("Migrate to version") && !question.contains("Allow repeats"), "{question}");
+    let (_, question) = site.post(ALL, &filled(&question), ORIGIN).await;
+    says(&question, &["follow neither version", "<strong>1 saga</strong> would move", "--allow-branch-changes"]);
+    says(&site.post(ALL, &filled(&question), ORIGIN).await.1, &[FINISHED]);
+    assert_eq!(version(&site, "o-1").await, 2);
+}
+
+#[tokio::test]
 async fn the_target_is_the_version_of_the_question_and_no_saga_moves_back() {
     let site = forgetful(["o-1"]).await;
     let orders = site.client.saga("order");

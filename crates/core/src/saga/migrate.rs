@@ -9,8 +9,10 @@ mod check;
 mod deadline;
 mod follow;
 mod foresight;
+mod future;
 pub(crate) mod lost_versions;
 mod missed;
+mod past;
 mod progress;
 pub(crate) mod record;
 pub(crate) mod renumber;
@@ -68,6 +70,9 @@ pub struct MigrateSaga {
     /// Whether a step or an undo may change its queue although a worker of the old one may have done it.
     #[prost(bool, tag = "7")]
     pub allow_repeats: bool,
+    /// Whether the target may differ both in steps that the saga has decided and in steps that are not done.
+    #[prost(bool, tag = "8")]
+    pub allow_branch_changes: bool,
 }
 
 /// Carries out a `MigrateSaga`.
@@ -180,18 +185,22 @@ impl Versions {
         Self { source, target, numbers }
     }
 
+    /// The target's version of a step of the source, with its number there.
+    fn in_target(&self, step: u32) -> Option<(u32, &SagaStep)> {
+        let number = self.numbers.step(step)?;
+        Some((number, self.target.definition.step(number)?))
+    }
+
     /// Whether an open step or undo has another queue in the target.
     fn moves(&self, open: &OpenStep) -> bool {
-        let new = self.numbers.step(open.step).and_then(|number| self.target.definition.step(number));
-        let steps = self.source.definition.step(open.step).zip(new);
-        steps.is_some_and(|(old, new)| follow::queue_of(old, open.undo) != follow::queue_of(new, open.undo))
+        let steps = self.source.definition.step(open.step).zip(self.in_target(open.step));
+        steps.is_some_and(|(old, (_, new))| follow::queue_of(old, open.undo) != follow::queue_of(new, open.undo))
     }
 
     /// The outer and inner steps that both have, and that differ in this way. The numbers are those of the source.
     fn changed(&self, differs: impl Fn(&SagaStep, &SagaStep) -> bool) -> Steps {
         Steps::first(self.source.definition.steps.len()).filter(|step| {
-            let new = self.numbers.step(step).and_then(|number| self.target.definition.step(number));
-            self.source.definition.step(step).zip(new).is_some_and(|(old, new)| differs(old, new))
+            self.source.definition.step(step).zip(self.in_target(step)).is_some_and(|(old, (_, new))| differs(old, new))
         })
     }
 }
@@ -219,8 +228,11 @@ impl Move {
         };
         check::steps(saga, &versions, &progress)?;
         check::events(txn, saga, target)?;
-        let branches = Branches::of(txn, saga, &versions, &progress)?;
+        let mut branches = Branches::of(txn, saga, &versions, &progress)?;
         let rows = Rows::of(txn, saga, &versions.numbers)?;
+        if let Some(refusal) = branches.conflict.take().filter(|_| !command.allow_branch_changes) {
+            return Err(refusal);
+        }
         // After the refusals that last, and before those that the answer of a worker can lift.
         follow::check_leases(txn, saga, &versions)?;
         undos::check(saga, &versions, &progress)?;

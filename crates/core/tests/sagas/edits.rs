@@ -42,7 +42,11 @@ pub(crate) fn edit(dice: &mut Dice, definition: &SagaDefinition) -> SagaDefiniti
 }
 
 /// Tries a change until it gives a legal definition.
-fn legal(dice: &mut Dice, from: &SagaDefinition, change: fn(&mut Dice, &mut SagaDefinition)) -> SagaDefinition {
+pub(crate) fn legal(
+    dice: &mut Dice,
+    from: &SagaDefinition,
+    change: fn(&mut Dice, &mut SagaDefinition),
+) -> SagaDefinition {
     loop {
         let mut changed = from.clone();
         change(dice, &mut changed);
@@ -145,7 +149,7 @@ fn insert(dice: &mut Dice, definition: &mut SagaDefinition, at: usize, parent: &
     definition.steps.insert(at, step);
 }
 
-fn unused_name(dice: &mut Dice, definition: &SagaDefinition) -> String {
+pub(crate) fn unused_name(dice: &mut Dice, definition: &SagaDefinition) -> String {
     let unused = NAMES.into_iter().filter(|name| definition.steps.iter().all(|step| step.name != *name));
     dice.pick(&unused.collect::<Vec<_>>()).into()
 }

@@ -3,6 +3,7 @@
 //! `TICKETRAIL_CASES` raises the number of random histories.
 
 mod announce;
+mod branches;
 mod choices;
 mod compare;
 mod definition;

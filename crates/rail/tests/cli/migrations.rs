@@ -127,6 +127,19 @@ fn an_undo_that_the_old_worker_may_have_done_moves_only_if_repeats_are_allowed()
 }
 
 #[test]
+fn a_saga_whose_past_and_future_both_change_moves_only_if_that_is_allowed() {
+    let server = Server::start(&[]);
+    apply(&server, &format!("{PAY}, {SHIP}"));
+    start(&server, "o-1");
+    settle(&server, "pay", "ack");
+    apply(&server, "{name: pay, queue: shop.pay}, {name: ship, queue: shop.ship}");
+    let refused = migrate(&server, "--to 2 --all --allow-repeats --reason fix").ends(5).says("--allow-branch-changes");
+    assert!(refused.stdout.contains("branch_changed"), "{}", refused.stdout);
+    migrate(&server, "--to 2 --all --allow-branch-changes --reason renamed").ends(0);
+    assert_eq!(settle(&server, "shop.ship", "ack")["saga"]["id"], "o-1");
+}
+
+#[test]
 fn a_dry_run_lists_missed_undos_whatever_version_their_sagas_have() {
     let server = Server::start(&[]);
     let steps = |undo| format!("{{name: hold, queue: hold, undo: release}}, {{name: pay, queue: pay{undo}}}, {SHIP}");

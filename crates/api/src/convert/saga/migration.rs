@@ -24,6 +24,7 @@ pub(crate) fn command(wire: v1::MigrateSagaRequest, identity: String) -> Result<
         with_payloads,
         allow_repeats,
         announce,
+        allow_branch_changes,
     } = wire;
     let saga = SagaName { namespace: field::namespace(namespace)?, name: field::queue_name("definition", definition)? };
     if version == 0 {
@@ -52,6 +53,7 @@ pub(crate) fn command(wire: v1::MigrateSagaRequest, identity: String) -> Result<
         reason: super::reason("", reason)?,
         identity,
         allow_repeats,
+        allow_branch_changes,
     })
 }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use ticketrail_client::Error;
 use ticketrail_client::saga::{Migration, Phase, SagaInfo};
 
+use super::risk::Risk;
 use super::tally::{Left, Tally};
 use crate::clock;
 use crate::look::Look;
@@ -43,7 +44,7 @@ pub(super) struct Task<'a> {
     pub(super) to: u32,
     /// `None`: it is a dry run.
     pub(super) confirmed: Option<&'a Seen>,
-    pub(super) allows_repeats: bool,
+    pub(super) allowed: &'a [Risk],
     pub(super) reason: &'a str,
 }
 
@@ -141,7 +142,7 @@ impl Task<'_> {
     async fn send(&self, ids: Vec<String>, is_shadow: bool, tally: &mut Tally) -> Result<(), Error> {
         let migration = Migration::new(self.definition, self.to);
         let migration = if is_shadow { migration.shadow() } else { migration };
-        let migration = if self.allows_repeats { migration.allow_repeats() } else { migration };
+        let migration = self.allowed.iter().fold(migration, |migration, risk| risk.allow(migration));
         let (client, migration) = match self.confirmed {
             Some(_) => (self.look.changer(), migration.reason(self.reason)),
             None => (self.look.client.clone(), migration.dry_run()),

@@ -46,6 +46,9 @@ pub(crate) struct MigrationRecord {
     /// The new undos of a resent saga, which are sent only at a retry.
     #[prost(uint32, tag = "9")]
     unconfirmed_undos: u32,
+    /// The steps that were decided when a migration changed them. The saga's past is no longer that of its version.
+    #[prost(uint32, tag = "10")]
+    changed_past: u32,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -91,6 +94,7 @@ impl MigrationRecord {
             first_deadline_ms,
             has_lost_version,
             unconfirmed_undos,
+            changed_past,
         } = self;
         let wanted = wanted.into_iter().filter_map(|WantedStep { step, item }| numbers.at(At { step, item }));
         let former_undos =
@@ -105,6 +109,7 @@ impl MigrationRecord {
             first_deadline_ms,
             has_lost_version,
             unconfirmed_undos: numbers.set(unconfirmed_undos),
+            changed_past: numbers.set(changed_past),
         }
     }
 
@@ -144,6 +149,11 @@ impl SagaRecord {
     /// Whether the worker of a step's present queue cannot vouch for its earlier attempts.
     pub(super) fn was_attempted_elsewhere(&self, step: u32) -> bool {
         self.migration.as_ref().is_some_and(|migration| Steps(migration.attempted_elsewhere).has(step))
+    }
+
+    /// The steps that were decided when a migration changed them.
+    pub(super) fn changed_past(&self) -> Steps {
+        self.migration.as_ref().map_or(Steps::NONE, |migration| Steps(migration.changed_past))
     }
 
     /// The steps with an undo that has ended in an earlier version.
@@ -242,6 +252,7 @@ pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progre
         }
     }
     (record.oldest_version, record.first_deadline_ms, record.wanted) = (oldest_version, first_deadline_ms, wanted);
+    add(&mut record.changed_past, branches.changed_past);
     add(&mut record.new_undos, has_other_undo & progress.attempted);
     let moved = changed(|old, new| old.queue != new.queue);
     add(&mut record.attempted_elsewhere, moved & if progress.is_restored { progress.attempted } else { unfinished });

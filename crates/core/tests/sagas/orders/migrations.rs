@@ -1,6 +1,7 @@
 //! Sagas that move to another version: each rule, and each cause of a refusal. [`World::migrate`] compares every answer with its dry
 //! run, and checks that a refusal changes nothing.
 
+mod branches;
 mod ended;
 mod events;
 mod foresight;

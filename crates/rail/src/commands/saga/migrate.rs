@@ -41,6 +41,10 @@ pub(super) struct Migrate {
     /// worker does it again, unless the two share an inbox
     #[arg(long)]
     allow_repeats: bool,
+    /// Also move sagas for which the target changes both a step that they have decided and one that is not done. If those two are
+    /// alternatives, a saga takes both or neither
+    #[arg(long)]
+    allow_branch_changes: bool,
     /// For how long to retry sagas that cannot move while a worker holds their message
     #[arg(long, value_parser = parse::duration, value_name = "DURATION", default_value = "1m")]
     wait: Duration,
@@ -143,6 +147,11 @@ impl Migrate {
         if card.has_refused(MigrationCause::MayRepeat) {
             output::say(
                 "`may_repeat`: find out which of that work is done, then move the ids that you have checked with --allow-repeats",
+            );
+        }
+        if card.has_refused(MigrationCause::BranchChanged) {
+            output::say(
+                "`branch_changed`: compare the versions. If no changed step is an alternative to another, use --allow-branch-changes",
             );
         }
         if card.has_refused(MigrationCause::Leased) {

@@ -106,11 +106,3 @@ fn a_wait_is_new_if_the_deadline_of_the_saga_has_not_covered_it() -> Done {
     assert!(is_refused(&mut world, vec![pay(), signal("picked-up"), pivot()])?, "it keeps its first deadline");
     Ok(())
 }
-
-#[test]
-fn a_step_for_every_saga_is_another_branch_only_of_one_that_is_switched_off() -> Done {
-    let mut world = paid(vec![when("input.total > 10", pay()), signal("approve")])?;
-    let order = |condition| vec![when(condition, pay()), signal("approve"), plain("invoice")];
-    stays(&mut world, order("false"), MigrationCause::BranchChanged, "pay")?;
-    moves(&mut world, order("input.total > 100")).map(drop)
-}

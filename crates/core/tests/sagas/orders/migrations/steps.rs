@@ -1,7 +1,7 @@
 //! Steps are added, removed, reordered and changed.
 
-use MigrationCause::{BranchChanged, KindChanged, NowRequired, OrderChanged, PivotMoved, StepRemoved, Unreadable};
-use ticketrail_core::command::{CompleteStep, CreateTopic, Subscribe, TopicRef};
+use MigrationCause::{KindChanged, NowRequired, OrderChanged, PivotMoved, StepRemoved, Unreadable};
+use ticketrail_core::command::{CreateTopic, Subscribe, TopicRef};
 use ticketrail_core::query::SagaEventKind;
 
 use super::*;
@@ -90,121 +90,6 @@ fn a_live_step_that_becomes_required_fails_its_saga() -> Done {
     answer(&mut world, "gift", &rejected())?;
     shows(&world, Compensating, "", &[("pay", Undoing)]);
     Ok(())
-}
-
-#[test]
-fn the_condition_of_a_begun_step_is_not_evaluated_again() -> Done {
-    let steps = |of_pay, of_gift| vec![when(of_pay, pay()), when(of_gift, plain("gift")), plain("pack")];
-    let mut world = paid(steps("input.total > 0", "input.total > 100"))?;
-    moves(&mut world, steps("input.total > 100", "input.total > 0"))?;
-    do_one(&mut world, "pack")?;
-    shows(&world, Completed, "", &[("pay", SagaStepState::Done), ("gift", Skipped)]);
-    end(&world)
-}
-
-#[test]
-fn an_order_takes_neither_both_arms_of_a_branch_nor_none() -> Done {
-    let branch = |limit: u32| {
-        let (large, small) = (format!("input.total > {limit}"), format!("input.total <= {limit}"));
-        vec![when(&large, plain("freight")), plain("pack"), when(&small, plain("post"))]
-    };
-    for (limit, wrong, harmless) in [(10, 50, 20), (50, 10, 40)] {
-        let mut world = started(branch(limit), ORDER)?;
-        let result = migrate(&mut world, definition(branch(wrong)))?;
-        assert_eq!(result.cause, Some(BranchChanged.into()), "{result:?}");
-        moves(&mut world, branch(harmless))?;
-    }
-    Ok(())
-}
-
-#[test]
-fn a_step_that_was_completed_early_has_taken_its_branch() -> Done {
-    let branch = |limit: u32| {
-        let (large, small) = (format!("input.total > {limit}"), format!("input.total <= {limit}"));
-        vec![plain("pack"), when(&large, optional(signal("card"))), when(&small, plain("invoice"))]
-    };
-    for result in [done(""), StepResult::Failed(failure("NO"))] {
-        let mut world = started(branch(10), ORDER)?;
-        complete(&mut world, "card", result)?;
-        stays(&mut world, branch(50), BranchChanged, "card")?;
-        moves(&mut world, branch(20))?;
-    }
-    Ok(())
-}
-
-#[test]
-fn the_condition_of_an_early_step_may_read_a_step_that_the_target_decides_otherwise() -> Done {
-    let branch = |limit: u32| {
-        let check = when(&format!("input.total > {limit}"), plain("check"));
-        vec![
-            plain("pack"),
-            check,
-            when("steps.check.done", signal("card")),
-            when("steps.check.skipped", plain("invoice")),
-        ]
-    };
-    let mut world = started(branch(10), ORDER)?;
-    complete(&mut world, "card", done(""))?;
-    stays(&mut world, branch(50), BranchChanged, "card")
-}
-
-#[test]
-fn a_step_that_was_given_up_has_taken_its_branch() -> Done {
-    let branch = |limit: u32| {
-        let (large, small) = (format!("input.total > {limit}"), format!("input.total <= {limit}"));
-        vec![pivot(), when(&large, plain("card")), plain("pack"), when(&small, plain("invoice"))]
-    };
-    let mut world = started(branch(10), ORDER)?;
-    answer(&mut world, "card", &rejected())?;
-    let result = Some(StepResult::Failed(failure("NO")));
-    let give_up = CompleteStep { step: "card".into(), result, give_up: true, ..CompleteStep::default() };
-    change(&mut world, SagaVerb::Complete(give_up))?;
-    stays(&mut world, branch(50), BranchChanged, "card")?;
-    moves(&mut world, branch(20)).map(drop)
-}
-
-#[test]
-fn a_version_in_between_does_not_hide_how_an_early_step_was_decided() -> Done {
-    let large = || when("input.total > 50", signal("card"));
-    let mut world = started(vec![plain("pack"), signal("card")], ORDER)?;
-    complete(&mut world, "card", done(""))?;
-    moves(&mut world, vec![plain("pack"), large()])?;
-    stays(&mut world, vec![plain("pack"), large(), when("input.total <= 50", plain("invoice"))], BranchChanged, "card")
-}
-
-#[test]
-fn a_branch_can_gain_its_work_as_an_event_or_an_inner_step() -> Done {
-    let small = || when("input.total <= 50", step("invoice", "", ""));
-    let lines = |inner| {
-        let mut list = each("lines", "input.lines", inner);
-        list[0].when = small().when;
-        list
-    };
-    for (before, after) in [
-        (vec![small()], vec![SagaStep { publish: "invoices".into(), ..small() }]),
-        (lines(vec![plain("wrap")]), lines(vec![plain("wrap"), plain("invoice")])),
-    ] {
-        let mut world = started([vec![plain("card")], before].concat(), r#"{"total": 30, "lines": [1]}"#)?;
-        stays(&mut world, [vec![when("input.total > 50", plain("card"))], after].concat(), BranchChanged, "card")?;
-    }
-    Ok(())
-}
-
-#[test]
-fn an_empty_list_is_no_other_branch_in_a_second_migration() -> Done {
-    let steps = |rest| [each("gifts", "input.gifts", vec![plain("wrap")]), vec![plain("pack")], rest].concat();
-    let mut world = started(steps(vec![]), r#"{"total": 30, "gifts": []}"#)?;
-    moves(&mut world, steps(vec![plain("mail")]))?;
-    moves(&mut world, steps(vec![when("input.total > 50", plain("mail"))])).map(drop)
-}
-
-#[test]
-fn a_step_that_only_publishes_is_a_branch_too() -> Done {
-    let invoice = || when("input.total <= 50", SagaStep { publish: "invoices".into(), ..step("invoice", "", "") });
-    let with = || vec![when("input.total > 50", plain("card")), plain("pack"), invoice()];
-    let without = || vec![plain("card"), plain("pack")];
-    stays(&mut started(without(), ORDER)?, with(), BranchChanged, "card")?;
-    stays(&mut started(with(), ORDER)?, without(), BranchChanged, "card")
 }
 
 #[test]

@@ -1,0 +1,62 @@
+//! The refusals that a person can overrule.
+
+use maud::{Markup, html};
+use serde::{Deserialize, Serialize};
+use ticketrail_client::saga::{Migration, MigrationCause};
+
+/// What can go wrong if sagas move in spite of such a refusal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Risk {
+    Repeats,
+    BranchChanges,
+}
+
+impl Risk {
+    pub(super) const ALL: [Self; 2] = [Self::Repeats, Self::BranchChanges];
+
+    pub(super) fn cause(self) -> MigrationCause {
+        match self {
+            Self::Repeats => MigrationCause::MayRepeat,
+            Self::BranchChanges => MigrationCause::BranchChanged,
+        }
+    }
+
+    pub(super) fn allow(self, migration: Migration) -> Migration {
+        match self {
+            Self::Repeats => migration.allow_repeats(),
+            Self::BranchChanges => migration.allow_branch_changes(),
+        }
+    }
+
+    /// The option of `rail saga migrate` that does the same.
+    pub(super) fn option(self) -> &'static str {
+        match self {
+            Self::Repeats => "--allow-repeats",
+            Self::BranchChanges => "--allow-branch-changes",
+        }
+    }
+
+    pub(super) fn button(self) -> &'static str {
+        match self {
+            Self::Repeats => "Allow repeats",
+            Self::BranchChanges => "Allow branch changes",
+        }
+    }
+
+    /// What a person must know, before or after allowing it.
+    pub(super) fn warning(self, is_allowed: bool) -> Markup {
+        let (before, after, harm) = match self {
+            Self::Repeats => (
+                "First find out whether the work that could repeat is already done.",
+                "This includes work that a worker of an old queue may have done.",
+                "The new queue's worker does that work again, unless it shares an inbox with the old one.",
+            ),
+            Self::BranchChanges => (
+                "First check that no changed step is an alternative to another.",
+                "This includes sagas that will follow neither version throughout.",
+                "If a step that a saga has decided and one that is not done are alternatives, it takes both or neither.",
+            ),
+        };
+        html! { div { strong { (if is_allowed { after } else { before }) } " " (harm) } }
+    }
+}

@@ -1,0 +1,194 @@
+//! A migration changes a saga's past or its future, but not both.
+
+use MigrationCause::BranchChanged;
+use ticketrail_core::command::CompleteStep;
+
+use super::*;
+
+fn publishing(topic: &str, step: SagaStep) -> SagaStep {
+    SagaStep { publish: topic.into(), ..step }
+}
+
+#[test]
+fn the_condition_of_a_begun_step_is_not_evaluated_again() -> Done {
+    let steps = |of_pay, of_gift| vec![when(of_pay, pay()), when(of_gift, plain("gift")), plain("pack")];
+    let mut world = paid(steps("input.total > 0", "input.total > 100"))?;
+    moves(&mut world, steps("input.total > 100", "input.total > 0"))?;
+    do_one(&mut world, "pack")?;
+    shows(&world, Completed, "", &[("pay", SagaStepState::Done), ("gift", Skipped)]);
+    end(&world)
+}
+
+#[test]
+fn an_order_takes_neither_both_arms_of_a_branch_nor_none() -> Done {
+    let branch = |limit: u32| {
+        let (large, small) = (format!("input.total > {limit}"), format!("input.total <= {limit}"));
+        vec![when(&large, plain("freight")), plain("pack"), when(&small, plain("post"))]
+    };
+    for (limit, wrong, harmless) in [(10, 50, 20), (50, 10, 40)] {
+        let mut world = started(branch(limit), ORDER)?;
+        let result = migrate(&mut world, definition(branch(wrong)))?;
+        assert_eq!(result.cause, Some(BranchChanged.into()), "{result:?}");
+        moves(&mut world, branch(harmless))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_step_that_was_completed_early_has_taken_its_branch() -> Done {
+    let branch = |limit: u32| {
+        let (large, small) = (format!("input.total > {limit}"), format!("input.total <= {limit}"));
+        vec![plain("pack"), when(&large, optional(signal("card"))), when(&small, plain("invoice"))]
+    };
+    for result in [done(""), StepResult::Failed(failure("NO"))] {
+        let mut world = started(branch(10), ORDER)?;
+        complete(&mut world, "card", result)?;
+        stays(&mut world, branch(50), BranchChanged, "card")?;
+        moves(&mut world, branch(20))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn the_condition_of_an_early_step_may_read_a_step_that_the_target_decides_otherwise() -> Done {
+    let branch = |limit: u32| {
+        let check = when(&format!("input.total > {limit}"), plain("check"));
+        vec![
+            plain("pack"),
+            check,
+            when("steps.check.done", signal("card")),
+            when("steps.check.skipped", plain("invoice")),
+        ]
+    };
+    let mut world = started(branch(10), ORDER)?;
+    complete(&mut world, "card", done(""))?;
+    stays(&mut world, branch(50), BranchChanged, "card")
+}
+
+#[test]
+fn a_step_that_was_given_up_has_taken_its_branch() -> Done {
+    let branch = |limit: u32| {
+        let (large, small) = (format!("input.total > {limit}"), format!("input.total <= {limit}"));
+        vec![pivot(), when(&large, plain("card")), plain("pack"), when(&small, plain("invoice"))]
+    };
+    let mut world = started(branch(10), ORDER)?;
+    answer(&mut world, "card", &rejected())?;
+    let result = Some(StepResult::Failed(failure("NO")));
+    let give_up = CompleteStep { step: "card".into(), result, give_up: true, ..CompleteStep::default() };
+    change(&mut world, SagaVerb::Complete(give_up))?;
+    stays(&mut world, branch(50), BranchChanged, "card")?;
+    moves(&mut world, branch(20)).map(drop)
+}
+
+#[test]
+fn a_version_in_between_does_not_hide_how_an_early_step_was_decided() -> Done {
+    let large = || when("input.total > 50", signal("card"));
+    let mut world = started(vec![plain("pack"), signal("card")], ORDER)?;
+    complete(&mut world, "card", done(""))?;
+    moves(&mut world, vec![plain("pack"), large()])?;
+    stays(&mut world, vec![plain("pack"), large(), when("input.total <= 50", plain("invoice"))], BranchChanged, "card")
+}
+
+#[test]
+fn a_branch_can_gain_its_work_as_an_event_or_an_inner_step() -> Done {
+    let small = || when("input.total <= 50", step("invoice", "", ""));
+    let lines = |inner| {
+        let mut list = each("lines", "input.lines", inner);
+        list[0].when = small().when;
+        list
+    };
+    for (before, after) in [
+        (vec![small()], vec![SagaStep { publish: "invoices".into(), ..small() }]),
+        (lines(vec![plain("wrap")]), lines(vec![plain("wrap"), plain("invoice")])),
+    ] {
+        let mut world = started([vec![plain("card")], before].concat(), r#"{"total": 30, "lines": [1]}"#)?;
+        stays(&mut world, [vec![when("input.total > 50", plain("card"))], after].concat(), BranchChanged, "card")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn an_empty_list_is_no_other_branch_in_a_second_migration() -> Done {
+    let steps = |rest| [each("gifts", "input.gifts", vec![plain("wrap")]), vec![plain("pack")], rest].concat();
+    let mut world = started(steps(vec![]), r#"{"total": 30, "gifts": []}"#)?;
+    moves(&mut world, steps(vec![plain("mail")]))?;
+    moves(&mut world, steps(vec![when("input.total > 50", plain("mail"))])).map(drop)
+}
+
+#[test]
+fn a_step_that_only_publishes_is_a_branch_too() -> Done {
+    let invoice = || when("input.total <= 50", SagaStep { publish: "invoices".into(), ..step("invoice", "", "") });
+    let with = || vec![when("input.total > 50", plain("card")), plain("pack"), invoice()];
+    let without = || vec![plain("card"), plain("pack")];
+    stays(&mut started(without(), ORDER)?, with(), BranchChanged, "card")?;
+    stays(&mut started(with(), ORDER)?, without(), BranchChanged, "card")
+}
+
+#[test]
+fn a_step_for_every_saga_may_be_another_branch() -> Done {
+    let mut world = paid(vec![when("input.total > 10", pay()), signal("approve")])?;
+    let order = |condition| vec![when(condition, pay()), signal("approve"), plain("invoice")];
+    stays(&mut world, order("false"), BranchChanged, "pay")?;
+    stays(&mut world, order("input.total > 100"), BranchChanged, "pay")?;
+    moves(&mut world, order("input.total > 20")).map(drop)
+}
+
+#[test]
+fn a_done_step_is_another_branch_with_another_queue_or_topic() -> Done {
+    let order = |pay, condition| vec![pay, plain("pack"), when(condition, plain("invoice"))];
+    let announced = || publishing("payments", pay());
+    for (first, second) in [(pay(), announced()), (announced(), pay()), (pay(), in_queue("cards", pay()))] {
+        let mut world = paid(order(first, "input.total > 50"))?;
+        stays(&mut world, order(second.clone(), "input.total > 10"), BranchChanged, "pay")?;
+        moves(&mut world, order(second, "input.total > 40"))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_kept_step_can_become_the_other_branch() -> Done {
+    let order = |condition, note| vec![when(condition, pay()), plain("pack"), note];
+    let note = || publishing("notes", plain("note"));
+    for other in [in_queue("invoices", note()), publishing("invoices", note()), optional(note())] {
+        let mut world = paid(order("input.total > 10", note()))?;
+        stays(&mut world, order("input.total > 50", other.clone()), BranchChanged, "pay")?;
+        moves(&mut world, order("input.total > 20", other))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_saga_remembers_that_its_past_has_changed() -> Done {
+    let first = || vec![plain("quote"), pay(), plain("pack")];
+    let unreadable = when("steps.quote.output.by_card", pay());
+    for changed in [unreadable, when("input.total > 50", pay()), in_queue("cards", pay())] {
+        let mut world = started(first(), ORDER)?;
+        answer(&mut world, "quote", &acked("{}"))?;
+        do_one(&mut world, PAY)?;
+        let second = renumbered(vec![plain("quote"), changed, plain("pack")]);
+        moves(&mut world, second.clone())?;
+        stays(&mut world, [second, vec![plain("invoice")]].concat(), BranchChanged, "pay")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_saga_whose_future_has_changed_may_then_change_its_past() -> Done {
+    let mut world = paid(vec![pay(), plain("pack")])?;
+    moves(&mut world, vec![pay(), plain("pack"), plain("invoice")])?;
+    moves(&mut world, vec![when("input.total > 50", pay()), plain("pack"), plain("invoice")]).map(drop)
+}
+
+#[test]
+fn an_operator_can_allow_both_changes_for_one_migration() -> Done {
+    let mut world = paid(vec![pay(), plain("pack")])?;
+    let second = vec![in_queue("cards", pay()), in_queue("parcels", plain("pack"))];
+    let command = request(world.store(definition(second.clone()))?, &["o-1"]);
+    let text = results(&mut world, &command)?.remove(0).text;
+    assert!(text.contains("step pay is done") && text.contains("also changes step pack"), "{text}");
+    let result = results(&mut world, &MigrateSaga { allow_branch_changes: true, ..command })?.remove(0);
+    assert_eq!(result.moved_steps, ["pack"]);
+    stays(&mut world, [second, vec![plain("invoice")]].concat(), BranchChanged, "pay")?;
+    do_one(&mut world, "parcels")?;
+    end(&world)
+}
