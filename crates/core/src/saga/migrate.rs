@@ -19,6 +19,7 @@ pub(crate) mod renumber;
 mod repeats;
 pub(crate) mod result;
 pub(crate) mod rows;
+mod stage;
 mod undos;
 
 use prost::Message as _;
@@ -228,10 +229,10 @@ impl Move {
         };
         check::steps(saga, &versions, &progress)?;
         check::events(txn, saga, target)?;
-        let mut branches = Branches::of(txn, saga, &versions, &progress)?;
+        let branches = Branches::of(txn, saga, &versions, &progress)?;
         let rows = Rows::of(txn, saga, &versions.numbers)?;
-        if let Some(refusal) = branches.conflict.take().filter(|_| !command.allow_branch_changes) {
-            return Err(refusal);
+        if !command.allow_branch_changes {
+            branches.check(saga)?;
         }
         // After the refusals that last, and before those that the answer of a worker can lift.
         follow::check_leases(txn, saga, &versions)?;
@@ -247,7 +248,7 @@ impl Move {
         let Self { versions, progress, branches, rows, to_confirm } = self;
         let proves_again = saga.can_still_prove()
             && (!saga.record.checks().is_empty() || !undos::changed_checks(&saga, &versions, &progress).is_empty());
-        let text = timeline_text(saga.record.version, command);
+        let text = timeline_text(saga.record.version, branches.check(&saga).is_err(), command);
         txn.header.last_migration = txn.at.index;
         saga.withdraw_checks(txn)?;
         follow::close_halted(txn, &mut saga, &progress)?;
@@ -281,10 +282,15 @@ impl Move {
     }
 }
 
-fn timeline_text(from: u32, MigrateSaga { version, reason, identity, .. }: &MigrateSaga) -> String {
+fn timeline_text(
+    from: u32,
+    has_branch_changes: bool,
+    MigrateSaga { version, reason, identity, .. }: &MigrateSaga,
+) -> String {
     let by = if identity.is_empty() { String::new() } else { format!(" by {identity}") };
     let why = if reason.is_empty() { String::new() } else { format!(": {reason}") };
-    format!("from version {from} to {version}{by}{why}")
+    let risk = if has_branch_changes { " with branch changes" } else { "" };
+    format!("from version {from} to {version}{risk}{by}{why}")
 }
 
 impl From<Refusal> for SagaMigration {

@@ -52,9 +52,9 @@ impl Risk {
                 "The new queue's worker does that work again, unless it shares an inbox with the old one.",
             ),
             Self::BranchChanges => (
-                "First check that no changed step is an alternative to another.",
+                "First check that no work has moved between the named steps, or to another partner.",
                 "This includes sagas that will follow neither version throughout.",
-                "If a step that a saga has decided and one that is not done are alternatives, it takes both or neither.",
+                "Otherwise a saga may take both of two branches or neither, or send an undo to the wrong partner.",
             ),
         };
         html! { div { strong { (if is_allowed { after } else { before }) } " " (harm) } }

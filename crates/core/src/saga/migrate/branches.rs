@@ -6,10 +6,11 @@
 
 use super::foresight::{Reader, check_input};
 use super::future::{Difference, FutureChange};
-use super::past::{Decision, Disagreement, PastChange, Stage};
+use super::past::{self, Decision};
 use super::progress::Progress;
 use super::result::MigrationCause::{BranchChanged, Restored};
 use super::result::Stop;
+use super::stage::Stage;
 use super::{Versions, undos};
 use crate::fault::Fault;
 use crate::query::SagaPhase;
@@ -28,8 +29,20 @@ pub(super) struct Branches {
     pub under_way: Vec<At>,
     /// The decided steps with which the target disagrees.
     pub changed_past: Steps,
-    /// The refusal for a target that changes both the past and the future, which an operator can overrule.
-    pub conflict: Option<Stop>,
+    conflict: Conflict,
+}
+
+/// Changes that may not fit together.
+#[derive(Default)]
+struct Conflict {
+    /// The decided steps that an earlier migration has changed.
+    earlier: Steps,
+    /// Those that the target changes.
+    past: Steps,
+    /// The names of the other steps that it changes.
+    future: Vec<String>,
+    /// The done steps that get both another queue and another undo.
+    undos: Steps,
 }
 
 impl Branches {
@@ -40,62 +53,74 @@ impl Branches {
         progress: &Progress,
     ) -> Result<Self, Stop> {
         check_input(txn, saga, &versions.target)?;
+        let undos = undos::of_other_work(saga, versions, progress)?;
         if saga.phase()? != SagaPhase::Running {
-            return Ok(Self::default());
+            return Ok(Self { conflict: Conflict { undos, ..Conflict::default() }, ..Self::default() });
         }
         let mut reader = Reader { txn, saga, versions };
         let unreadable = reader.stuck_on_expressions()?;
-        let decisions = reader.decisions(progress, &unreadable)?;
+        let decisions = past::decisions(reader.saga, progress, &unreadable);
         let outer = decisions.iter().filter(|step| step.at.item.is_none()).map(|step| step.at.step).collect();
         reader.check_outputs(outer, |at| decisions.iter().any(|known| known.at == at))?;
-        let (past, future) = (reader.past_changes(&decisions)?, reader.future_changes(&decisions)?);
+        let future = reader.future_changes(&decisions)?;
         if progress.is_restored && !reader.saga.can_still_prove() {
             check_restored(reader.saga, versions, progress, &future)?;
         }
         reader.check_deadline(progress.begun)?;
-        let lasting = past.iter().filter(|change| change.how != Disagreement::Undecided);
+
+        let (mut changed_past, mut past) = (Steps::NONE, Steps::NONE);
+        for decision in &decisions {
+            let disagrees = reader.disagrees(decision)?;
+            if disagrees {
+                changed_past.insert(decision.at.step);
+            }
+            if (disagrees || reader.is_in_suspense(decision)?) && reader.has_future(decision, &future, &decisions)? {
+                past.insert(decision.at.step);
+            }
+        }
+        let earlier = if future.is_empty() { Steps::NONE } else { reader.saga.record.changed_past() };
         Ok(Self {
             unreadable,
             under_way: decisions.iter().filter(|step| step.stage == Stage::UnderWay).map(|step| step.at).collect(),
-            changed_past: lasting.map(|change| change.at.step).collect(),
-            conflict: reader.conflict(&past, &future, &decisions)?,
+            changed_past,
+            conflict: Conflict { earlier, past, future: future.into_iter().map(|change| change.name).collect(), undos },
         })
+    }
+
+    /// Refuses a target that changes both the past and the future. An operator can overrule that, so the text names every such step.
+    pub(super) fn check(&self, saga: &Instance) -> Result<(), Stop> {
+        let Conflict { earlier, past, future, undos } = &self.conflict;
+        let names = |steps: Steps| steps.iter().filter_map(|step| Some(saga.definition.step(step)?.name.as_str()));
+        let Some(first) = names(*earlier).chain(names(*past)).chain(names(*undos)).next() else { return Ok(()) };
+        let list = |steps| names(steps).collect::<Vec<_>>().join(", ");
+        let future = if (*earlier | *past).is_empty() { String::new() } else { future.join(", ") };
+        let findings = [
+            ("decided, and changed by an earlier migration", list(*earlier)),
+            ("decided, and different in the target", list(*past)),
+            ("still to come, and different in the target", future),
+            ("done in another queue, and given another undo", list(*undos)),
+        ];
+        let found =
+            findings.iter().filter(|(_, steps)| !steps.is_empty()).map(|(what, steps)| format!("{what}: {steps}; "));
+        let text = format!(
+            "{}the saga would follow neither version, so let it end in its own, or allow branch changes if no work has moved between \
+             these steps or to another partner",
+            found.collect::<String>()
+        );
+        Err(BranchChanged.at(first, text))
     }
 }
 
 impl Reader<'_, '_> {
-    /// The refusal that names the first pair of changes.
-    fn conflict(
-        &mut self,
-        past: &[PastChange],
-        future: &[FutureChange],
-        decisions: &[Decision],
-    ) -> Result<Option<Stop>, Fault> {
-        for PastChange { at, how } in past {
-            for change in future {
-                if at.item.map_or(Ok(true), |item| self.affects(change, item, decisions))? {
-                    return Ok(Some(refusal(&self.saga.step(at.step)?.name, *how, change)));
-                }
+    /// Whether any of these changes applies to the saga or the item that has made a decision.
+    fn has_future(&mut self, of: &Decision, future: &[FutureChange], decisions: &[Decision]) -> Result<bool, Fault> {
+        for change in future {
+            if of.at.item.map_or(Ok(true), |item| self.affects(change, item, decisions))? {
+                return Ok(true);
             }
         }
-        Ok(None)
+        Ok(false)
     }
-}
-
-fn refusal(name: &str, how: Disagreement, FutureChange { name: other, how: difference, .. }: &FutureChange) -> Stop {
-    let past = match how {
-        Disagreement::Condition { was_wanted: true } => "has begun, but the target may not want it",
-        Disagreement::Condition { was_wanted: false } => "was not carried out, but the target may want it",
-        Disagreement::Work => "is done, but has another queue, topic or list in the target",
-        Disagreement::Undecided => "has ended before its condition could be evaluated",
-        Disagreement::Earlier => "had begun when an earlier migration changed it",
-    };
-    let verb = if *difference == Difference::Added { "adds" } else { "changes" };
-    let text = format!(
-        "step {name} {past}, and the target also {verb} step {other}; the saga could take both branches or neither, so let it end in \
-         its version, or allow branch changes if the two are unrelated"
-    );
-    BranchChanged.at(name, text)
 }
 
 /// Looks at a saga that an earlier cluster may have run further, and that can no longer halt.

@@ -2,10 +2,12 @@
 
 use super::Versions;
 use super::foresight::Reader;
-use super::past::{Decision, Stage, has_other_work};
+use super::past::Decision;
+use super::stage::Stage;
 use crate::fault::Fault;
 use crate::saga::at::{At, Item};
 use crate::saga::definition::{SagaStep, StepKind};
+use crate::saga::definitions::Plan;
 use crate::saga::steps::Steps;
 
 /// A step that is not done, and that may go otherwise in the target.
@@ -22,7 +24,7 @@ pub(super) enum Difference {
     Added,
     /// One version may leave out work that the other does.
     Switched,
-    /// Any other, such as its queue.
+    /// Any other, such as its queue or its place.
     Altered,
 }
 
@@ -32,22 +34,29 @@ impl Reader<'_, '_> {
         let (done, mut changes) = (self.saga.record.marks().done, Vec::new());
         for (step, old) in (0u32..).zip(&source.definition.steps) {
             let list = source.graph.each_of(step);
+            let in_list = list.filter(|each| self.saga.record.each(*each).is_some()).map(|each| (each, step));
             if !done.has(list.unwrap_or(step))
+                && (in_list.is_some() || !self.skips_list_of(source, step)?)
                 && let Some(how) = self.difference(step.into(), decisions)?
             {
-                let in_list = list.filter(|each| self.saga.record.each(*each).is_some()).map(|each| (each, step));
                 changes.push(FutureChange { name: old.name.clone(), in_list, how });
             }
         }
         let kept = numbers.steps(Steps::first(source.definition.steps.len()));
         for (step, new) in (0u32..).zip(&target.definition.steps).filter(|(step, _)| !kept.has(*step)) {
-            let is_left_out = target.graph.each_of(step).is_some_and(|each| numbers.steps(done).has(each));
+            let is_left_out = target.graph.each_of(step).is_some_and(|each| numbers.steps(done).has(each))
+                || self.skips_list_of(target, step)?;
             let has_effect = new.kind() != StepKind::Immediate || !new.publish.is_empty() || !new.status.is_empty();
             if has_effect && !is_left_out && self.decide(target, step, None)? != Ok(false) {
                 changes.push(FutureChange { name: new.name.clone(), in_list: None, how: Difference::Added });
             }
         }
         Ok(changes)
+    }
+
+    /// Whether a step is an inner one, and its list is certain to be skipped. If only one version skips it, the list itself is a change.
+    fn skips_list_of(&mut self, plan: &Plan, step: u32) -> Result<bool, Fault> {
+        plan.graph.each_of(step).map_or(Ok(false), |each| Ok(self.decide(plan, each, None)? == Ok(false)))
     }
 
     /// Whether a change applies to this item. Each item of a list takes its own branches.
@@ -65,9 +74,13 @@ impl Reader<'_, '_> {
             let how = if does_work(old) { Difference::Switched } else { Difference::Altered };
             return Ok((self.decide(source, at.step, at.item)? != Ok(false)).then_some(how));
         };
-        let of_work = work_difference(old, new);
-        if let Some(decision) = decisions.iter().find(|decision| decision.at == at) {
-            return Ok(of_work.filter(|_| decision.stage != Stage::Done).map(|_| Difference::Altered));
+        let stage =
+            decisions.iter().find(|decision| decision.at == at).map_or(Stage::Pending, |decision| decision.stage);
+        let is_altered = stage.future_differs(old, new) || (stage < Stage::Done && self.changes_place(at.step, number));
+        let of_work =
+            is_altered.then_some(if is_switched(old, new) { Difference::Switched } else { Difference::Altered });
+        if stage != Stage::Pending {
+            return Ok(of_work.map(|_| Difference::Altered));
         }
         if old.when == new.when && of_work.is_none() {
             return Ok(None);
@@ -79,15 +92,21 @@ impl Reader<'_, '_> {
             _ => Some(Difference::Switched),
         })
     }
+
+    /// Whether the target puts a step after other unfinished steps, or on another side of the pivot. `number` is its number there.
+    fn changes_place(&self, step: u32, number: u32) -> bool {
+        let Versions { source, target, numbers } = self.versions;
+        let unfinished = Steps::first(source.definition.steps.len()).without(self.saga.record.marks().done);
+        let before = numbers.steps(source.graph.visible_to(step) & unfinished);
+        let side = |plan: &Plan, step| (plan.graph.pivot.has(step), plan.graph.is_after_pivot(step));
+        target.graph.visible_to(number) & numbers.steps(unfinished) != before
+            || side(source, step) != side(target, number)
+    }
 }
 
-/// How two versions of a step differ, if both carry it out.
-fn work_difference(old: &SagaStep, new: &SagaStep) -> Option<Difference> {
-    if (old.kind(), &old.each, old.publish.is_empty()) != (new.kind(), &new.each, new.publish.is_empty()) {
-        return Some(Difference::Switched);
-    }
-    let ends_otherwise = (old.optional, &old.done_on, &old.fail_on) != (new.optional, &new.done_on, &new.fail_on);
-    (ends_otherwise || has_other_work(old, new)).then_some(Difference::Altered)
+/// Whether one version of a step has work of a kind that the other lacks.
+fn is_switched(old: &SagaStep, new: &SagaStep) -> bool {
+    (old.kind(), &old.each, old.publish.is_empty()) != (new.kind(), &new.each, new.publish.is_empty())
 }
 
 /// Whether anything outside the saga depends on a step being carried out.

@@ -3,114 +3,73 @@
 use super::Versions;
 use super::foresight::Reader;
 use super::progress::Progress;
+use super::stage::Stage;
 use crate::condition::Undecided;
 use crate::fault::Fault;
 use crate::saga::at::At;
-use crate::saga::definition::{SagaStep, StepKind};
+use crate::saga::definition::StepKind;
+use crate::saga::instance::Instance;
 use crate::saga::steps::Steps;
 
 /// A step whose condition will not be evaluated, or not again.
 pub(super) struct Decision {
     pub at: At,
-    was_wanted: bool,
     pub stage: Stage,
+    was_skipped: bool,
+    was_given_up: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stage {
-    /// It has ended before its turn, so it is never skipped.
-    Early,
-    UnderWay,
-    Done,
-}
-
-/// A decided step that may have gone otherwise in the target.
-pub(super) struct PastChange {
-    /// An inner step without an item stands for all items.
-    pub at: At,
-    pub how: Disagreement,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Disagreement {
-    /// The target's condition differs, and is not known to give the same answer.
-    Condition { was_wanted: bool },
-    /// It is done, and has another queue, topic or list in the target.
-    Work,
-    /// It is early, and its condition reads a step that is still to come.
-    Undecided,
-    /// An earlier migration has found one of the first two.
-    Earlier,
+/// The outer and inner steps that are decided. Those that are stuck on their condition or path, the `unreadable`, are not.
+pub(super) fn decisions(saga: &Instance, progress: &Progress, unreadable: &[At]) -> Vec<Decision> {
+    let record = &saga.record;
+    let mut begun = vec![(None, progress.begun, record.marks())];
+    for (item, marks) in &progress.items {
+        let open = record.open.iter().filter(|open| open.item == Some(*item) && !record.is_halted_at(open.at()));
+        begun.push((Some(*item), marks.ended() | open.map(|open| open.step).collect(), *marks));
+    }
+    let mut decisions = Vec::new();
+    for (item, steps, marks) in begun {
+        for at in steps.iter().map(|step| At { step, item }).filter(|at| !unreadable.contains(at)) {
+            let stage = match at.step {
+                step if Steps(record.early).has(step) => Stage::Early,
+                step if marks.done.has(step) => Stage::Done,
+                _ => Stage::UnderWay,
+            };
+            let (was_skipped, was_given_up) = (marks.skipped.has(at.step), marks.given_up.has(at.step));
+            decisions.push(Decision { at, stage, was_skipped, was_given_up });
+        }
+    }
+    decisions
 }
 
 impl Reader<'_, '_> {
-    /// The outer and inner steps that are decided. Those that are stuck on their condition or path, the `unreadable`, are not.
-    pub(super) fn decisions(&mut self, progress: &Progress, unreadable: &[At]) -> Result<Vec<Decision>, Fault> {
-        let record = &self.saga.record;
-        let mut begun = vec![(None, progress.begun, record.marks())];
-        for (item, marks) in &progress.items {
-            let open = record.open.iter().filter(|open| open.item == Some(*item) && !record.is_halted_at(open.at()));
-            begun.push((Some(*item), marks.ended() | open.map(|open| open.step).collect(), *marks));
-        }
-        let (early, mut decisions) = (Steps(record.early), Vec::new());
-        for (item, steps, marks) in begun {
-            for at in steps.iter().map(|step| At { step, item }).filter(|at| !unreadable.contains(at)) {
-                // A step that was given up may have been stuck on its condition.
-                let was_never_sent = marks.given_up.without(marks.unknown).has(at.step)
-                    && matches!(
-                        self.decide(&self.versions.source, at.step, item)?,
-                        Ok(false) | Err(Undecided::Error(_))
-                    );
-                let stage = match at.step {
-                    step if early.has(step) => Stage::Early,
-                    step if marks.done.has(step) => Stage::Done,
-                    _ => Stage::UnderWay,
-                };
-                decisions.push(Decision { at, was_wanted: !marks.skipped.has(at.step) && !was_never_sent, stage });
-            }
-        }
-        Ok(decisions)
-    }
-
-    /// Where the target disagrees with these decisions, or an earlier target has.
-    pub(super) fn past_changes(&mut self, decisions: &[Decision]) -> Result<Vec<PastChange>, Fault> {
-        let mut changes = Vec::new();
-        for decision in decisions {
-            changes.extend(self.disagreement(decision)?.map(|how| PastChange { at: decision.at, how }));
-        }
-        let earlier = self.saga.record.changed_past().iter();
-        changes.extend(earlier.map(|step| PastChange { at: step.into(), how: Disagreement::Earlier }));
-        Ok(changes)
-    }
-
-    fn disagreement(&mut self, &Decision { at, was_wanted, stage }: &Decision) -> Result<Option<Disagreement>, Fault> {
+    /// Whether the target's version of a step may have gone otherwise so far.
+    pub(super) fn disagrees(&mut self, decision: &Decision) -> Result<bool, Fault> {
+        let Decision { at, stage, was_skipped, was_given_up } = *decision;
         let Versions { source, target, .. } = self.versions;
         let Some((old, (number, new))) = source.definition.step(at.step).zip(self.versions.in_target(at.step)) else {
-            return Ok(None);
+            return Ok(false);
         };
-        if old.when != new.when {
-            let agrees = match self.decide(target, number, at.item)? {
-                // An empty list is skipped although it is wanted.
-                Ok(true) if old.kind() == StepKind::Each && old.each == new.each && !was_wanted => {
-                    self.saga.list(self.txn, at.step)?.is_ok_and(|(_, items)| items.is_empty())
-                }
-                answer => answer == Ok(was_wanted),
-            };
-            if !agrees {
-                return Ok(Some(Disagreement::Condition { was_wanted }));
-            }
+        if !was_skipped && stage.past_differs(old, new) {
+            return Ok(true);
         }
-        Ok(match stage {
-            Stage::Done if was_wanted && has_other_work(old, new) => Some(Disagreement::Work),
-            Stage::Early if self.decide(target, number, None)? == Err(Undecided::NotKnown) => {
-                Some(Disagreement::Undecided)
+        if old.when == new.when {
+            return Ok(false);
+        }
+        Ok(match self.decide(target, number, at.item)? {
+            // An empty list is skipped although it is wanted.
+            Ok(true) if was_skipped && old.kind() == StepKind::Each => {
+                !self.saga.list(self.txn, at.step)?.is_ok_and(|(_, items)| items.is_empty())
             }
-            Stage::Early | Stage::UnderWay | Stage::Done => None,
+            // It may have been stuck on its condition.
+            Ok(true) if was_given_up => self.decide(source, at.step, at.item)? != Ok(true),
+            answer => answer != Ok(!was_skipped),
         })
     }
-}
 
-/// Whether two versions of a step send other messages or events.
-pub(super) fn has_other_work(old: &SagaStep, new: &SagaStep) -> bool {
-    (&old.queue, &old.publish, &old.each) != (&new.queue, &new.publish, &new.each)
+    /// Whether a step has ended early, and its condition reads one that is still to come. Any change of the future may change its answer.
+    pub(super) fn is_in_suspense(&mut self, decision: &Decision) -> Result<bool, Fault> {
+        Ok(decision.stage == Stage::Early
+            && self.decide(&self.versions.source, decision.at.step, None)? == Err(Undecided::NotKnown))
+    }
 }

@@ -151,7 +151,7 @@ impl Migrate {
         }
         if card.has_refused(MigrationCause::BranchChanged) {
             output::say(
-                "`branch_changed`: compare the versions. If no changed step is an alternative to another, use --allow-branch-changes",
+                "`branch_changed`: if no work has moved between the named steps, or to another partner, use --allow-branch-changes",
             );
         }
         if card.has_refused(MigrationCause::Leased) {

@@ -1,7 +1,7 @@
 //! A migration changes a saga's past or its future, but not both.
 
 use MigrationCause::BranchChanged;
-use ticketrail_core::command::CompleteStep;
+use ticketrail_core::command::{CompleteStep, SagaEvents};
 
 use super::*;
 
@@ -185,10 +185,124 @@ fn an_operator_can_allow_both_changes_for_one_migration() -> Done {
     let second = vec![in_queue("cards", pay()), in_queue("parcels", plain("pack"))];
     let command = request(world.store(definition(second.clone()))?, &["o-1"]);
     let text = results(&mut world, &command)?.remove(0).text;
-    assert!(text.contains("step pay is done") && text.contains("also changes step pack"), "{text}");
+    assert!(
+        text.starts_with(
+            "decided, and different in the target: pay; still to come, and different in the target: pack;"
+        ),
+        "{text}"
+    );
     let result = results(&mut world, &MigrateSaga { allow_branch_changes: true, ..command })?.remove(0);
     assert_eq!(result.moved_steps, ["pack"]);
+    assert!(info(&world)?.events.iter().any(|event| event.text == "from version 1 to 2 with branch changes"));
     stays(&mut world, [second, vec![plain("invoice")]].concat(), BranchChanged, "pay")?;
     do_one(&mut world, "parcels")?;
     end(&world)
+}
+
+#[test]
+fn a_refusal_names_what_an_earlier_migration_has_changed() -> Done {
+    let order = |reserve, card: &str, invoice: &str| {
+        vec![reserve, when(card, pay()), plain("pack"), when(invoice, plain("invoice"))]
+    };
+    let mut world = started(order(reserve(), "input.total > 10", "input.total <= 10"), ORDER)?;
+    do_one(&mut world, RESERVE)?;
+    do_one(&mut world, PAY)?;
+    moves(&mut world, order(reserve(), "input.total > 50", "input.total <= 10"))?;
+    let third = order(in_queue("stock", reserve()), "input.total > 50", "input.total <= 50");
+    let result = migrate(&mut world, definition(third))?;
+    assert_eq!((result.cause, result.step.as_str()), (Some(BranchChanged.into()), "pay"));
+    for part in ["earlier migration: pay;", "target: reserve;", "target: invoice;"] {
+        assert!(result.text.contains(part), "{result:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_step_that_was_given_up_on_its_condition_agrees_with_no_other() -> Done {
+    let order = |card: &str, invoice: &str| {
+        vec![pay(), pivot(), when(card, plain("card")), plain("pack"), when(invoice, plain("invoice"))]
+    };
+    let mut world = paid(order("steps.pay.output.typo", "input.total <= 50"))?;
+    let result = Some(StepResult::Failed(failure("NO")));
+    let give_up = CompleteStep { step: "card".into(), result, give_up: true, ..CompleteStep::default() };
+    change(&mut world, SagaVerb::Complete(give_up))?;
+    stays(&mut world, order("input.total > 50", "steps.card.skipped"), BranchChanged, "card")?;
+    stays(&mut world, order("input.total > 10", "steps.card.skipped"), BranchChanged, "card")?;
+    moves(&mut world, order("input.total > 50", "input.total <= 50")).map(drop)
+}
+
+#[test]
+fn what_a_step_has_waited_for_belongs_to_the_past() -> Done {
+    let pause = |name, wait_ms| SagaStep { wait_ms, ..step(name, "", "") };
+    let mut world = started(vec![pause("hold", 1_000), pause("cool", 600_000), plain("ship")], ORDER)?;
+    stays(&mut world, vec![pause("hold", 600_000), plain("ship")], BranchChanged, "hold")?;
+
+    let within = |name, window_ms| SagaStep { window_ms, ..optional(signal(name)) };
+    let mut world = started(vec![within("hold", 1_000), within("object", 600_000), plain("ship")], ORDER)?;
+    stays(&mut world, vec![within("hold", 600_000), plain("ship")], BranchChanged, "hold")?;
+
+    let on = |name, event: &str| SagaStep { done_on: event.into(), ..signal(name) };
+    let events = Some(SagaEvents { queue: "events".into(), ..SagaEvents::default() });
+    let with_events = |steps| SagaDefinition { events: events.clone(), ..definition(steps) };
+    let first = with_events(vec![on("paid", "Authorized"), plain("pack"), on("captured", "Captured"), plain("ship")]);
+    let mut world = World { is_modelled: false, ..World::in_format(UseFormat::newest())? };
+    define(&mut world, first)?;
+    start(&mut world, ORDER)?;
+    complete(&mut world, "paid", done(""))?;
+    let result = migrate(&mut world, with_events(vec![on("paid", "Captured"), plain("pack"), plain("ship")]))?;
+    assert_eq!((result.cause, result.step.as_str()), (Some(BranchChanged.into()), "paid"));
+    Ok(())
+}
+
+#[test]
+fn the_order_of_steps_the_pivot_and_pauses_belong_to_the_future() -> Done {
+    let hold = |wait_ms| SagaStep { wait_ms, ..step("hold", "", "") };
+    let order = |fraud, rest: Vec<SagaStep>| [vec![when(fraud, plain("fraud")), signal("accept")], rest].concat();
+    let first = || vec![hold(60_000), plain("pay"), plain("ship")];
+    for rest in [
+        vec![hold(60_000), plain("ship"), plain("pay")],
+        vec![hold(60_000), plain("pay"), behind(&["hold"], plain("ship"))],
+        vec![hold(60_000), pivot(), plain("pay"), plain("ship")],
+        vec![hold(1_000), plain("pay"), plain("ship")],
+    ] {
+        let mut world = started(order("input.total > 100", first()), ORDER)?;
+        stays(&mut world, order("", rest.clone()), BranchChanged, "fraud")?;
+        moves(&mut world, order("input.total > 50", rest))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn the_queue_of_a_step_that_was_completed_early_belongs_to_the_past() -> Done {
+    let order = |first, second| vec![plain("quote"), step("pay", first, ""), step("bill", second, "")];
+    let mut world = started(order("cards", "invoices"), ORDER)?;
+    complete(&mut world, "pay", done(""))?;
+    stays(&mut world, order("invoices", "cards"), BranchChanged, "pay")
+}
+
+#[test]
+fn a_done_step_does_not_get_the_undo_of_other_work() -> Done {
+    let order = |queue, undo| vec![step("pay", queue, undo), reserve(), signal("approve")];
+    for is_cancelled in [false, true] {
+        let mut world = paid(order(PAY, VOID))?;
+        do_one(&mut world, RESERVE)?;
+        if is_cancelled {
+            cancel(&mut world)?;
+        }
+        stays(&mut world, order("invoice.send", "invoice.void"), BranchChanged, "pay")?;
+        moves(&mut world, renumbered(order("invoice.send", VOID)))?;
+        stays(&mut world, renumbered(order("invoice.send", "invoice.void")), BranchChanged, "pay")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn the_inner_steps_of_a_list_that_both_versions_skip_do_not_count() -> Done {
+    let order = |queue, inner| {
+        let mut list = each("lines", "input.lines", inner);
+        list[0].when = "input.total > 100".into();
+        [vec![in_queue(queue, pay()), plain("pack")], list].concat()
+    };
+    let mut world = paid(order(PAY, vec![plain("wrap")]))?;
+    moves(&mut world, order("cards", vec![plain("label")])).map(drop)
 }

@@ -82,7 +82,8 @@ fn every_wait_counts_against_the_deadline_as_far_as_it_is_known() -> Done {
             let mut world = started(order(deadline_ms / 2, Vec::new()), input)?;
             // The target shortens the running pause, which keeps its end.
             let target = SagaDefinition { deadline_ms: target_ms, ..definition(order(1_000, vec![added.clone()])) };
-            let result = migrate(&mut world, target)?;
+            let command = MigrateSaga { allow_branch_changes: true, ..request(world.store(target)?, &["o-1"]) };
+            let result = results(&mut world, &command)?.remove(0);
             let cause = is_refused.then_some(MigrationCause::PastDeadline.into());
             assert_eq!(result.cause, cause, "{target_ms} ms, {added:?}");
         }
