@@ -79,6 +79,9 @@ spec:
             - name: TICKETRAIL_PEERS
               value: >-
                 ticketrail-0=ticketrail-0.ticketrail-peers:50001,ticketrail-1=ticketrail-1.ticketrail-peers:50001,ticketrail-2=ticketrail-2.ticketrail-peers:50001
+            # Also asks any other pod that exists.
+            - name: TICKETRAIL_PEER_SERVICE_ADDRESS
+              value: ticketrail-peers:50001
             - name: TICKETRAIL_ADVERTISE_PEER
               value: $(TICKETRAIL_NAME).ticketrail-peers:50001
             # The address of the leader that clients are told; it also works from other namespaces.

@@ -118,6 +118,34 @@ fn two_empty_disks_wait_for_the_one_that_has_the_data() -> anyhow::Result<()> {
 }
 
 #[test]
+fn empty_peers_found_no_cluster_beside_a_node_that_only_the_service_knows() -> anyhow::Result<()> {
+    let _turn = turns::together();
+    let mut cluster = Cluster::start(&[])?;
+    load::one_message(&cluster.addresses(), "orders")?;
+    let unnamed = cluster.add_place("d", "d")?;
+    cluster.restart(unnamed)?;
+    cluster.until_level()?;
+    for at in 0..4 {
+        cluster.node_mut(at)?.server.kill_9()?;
+    }
+    let service = cluster.node(unnamed)?.peer_address().replace("127.0.0.1", "localhost");
+    cluster.set_extra(&["--peer-service-address", &service]);
+    for at in 0..3 {
+        cluster.node(at)?.wipe()?;
+        cluster.spawn(at)?;
+    }
+    cluster.until("a founder that waits for the fourth", |cluster| {
+        Ok(cluster.node(0)?.server.log_of_this_life().contains("every node of peer_service_address").then_some(()))
+    })?;
+    ensure!(cluster.node(0)?.id().is_none(), "expected no other cluster");
+    cluster.recover(unnamed)?;
+    cluster.restart(unnamed)?;
+    cluster.until_members("all four", |members| members.len() == 4 && members.iter().all(|member| member.alive))?;
+    ensure!(load::queue_stats(&cluster.addresses(), "orders")?.enqueued == 1, "expected the message from before");
+    Ok(())
+}
+
+#[test]
 fn a_parallel_start_founds_one_cluster() -> anyhow::Result<()> {
     let _turn = turns::together();
     let mut cluster = Cluster::of(3, &[])?;

@@ -18,11 +18,12 @@ const OF_HELM: [&str; 4] =
 const MAY_CHANGE: [&str; 5] =
     ["replicas", "template", "updateStrategy", "minReadySeconds", "persistentVolumeClaimRetentionPolicy"];
 /// The keys of the server that the chart sets itself.
-const OF_THE_CHART: [&str; 19] = [
+const OF_THE_CHART: [&str; 20] = [
     "data_dir",
     "listen",
     "name",
     "peers",
+    "peer_service_address",
     "peer_listen",
     "peer_secret_file",
     "peer_tls_cert_file",

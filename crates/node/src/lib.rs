@@ -39,6 +39,7 @@ pub use node::{Node, OpenState};
 pub use peer::certificate::{Certificate, CertificateFlaw, expires_at};
 pub use peer::connections::{Connector, tuned};
 pub use peer::credentials::Credentials;
+pub use peer::discovery::Discovery;
 pub use peer::encrypted::Encrypted;
 pub use peer::handshake::{prove, proven};
 pub use peer::members::{ClusterView, Member, MemberView, Members, RaftGroupView};

@@ -50,6 +50,7 @@ use tonic::{Response, Status};
 
 use crate::peer::acknowledged_indexes::AcknowledgedIndexes;
 use crate::peer::connections::{Connector, MESSAGE_BYTES, Peers};
+use crate::peer::discovery::Discovery;
 use crate::peer::members::{Member, Members};
 use crate::peer::secret::Secret;
 use crate::raft::consensus::{AppliedState, Membership, RaftStatus};
@@ -132,6 +133,7 @@ pub struct Peering(Arc<Inner>);
 
 struct Inner {
     config: PeeringConfig,
+    discovery: Discovery,
     /// A random number that identifies this start of the process.
     boot: u64,
     metadata: Arc<Mutex<Box<dyn NodeMetadata>>>,
@@ -183,10 +185,20 @@ impl Peering {
     ///
     /// Fails if that cannot be read, or if there are no random bytes.
     pub fn new(config: PeeringConfig, metadata: Box<dyn NodeMetadata>) -> Result<Self, BootstrapError> {
+        Self::with_discovery(config, metadata, Discovery::default())
+    }
+
+    /// As [`new`](Self::new), for a node that founds no cluster beside one that `discovery` finds, and that can join through it.
+    pub fn with_discovery(
+        config: PeeringConfig,
+        metadata: Box<dyn NodeMetadata>,
+        discovery: Discovery,
+    ) -> Result<Self, BootstrapError> {
         let (seen, recoveries) = (metadata.seen()?, metadata.recoveries()?);
         let boot = u64::from_be_bytes(config.random.bytes()?);
         Ok(Self(Arc::new(Inner {
             config,
+            discovery,
             boot,
             metadata: Arc::new(Mutex::new(metadata)),
             seen: Mutex::new(seen),
@@ -323,6 +335,12 @@ impl Peering {
     ) -> Result<T, OpenError> {
         let metadata = self.0.metadata.clone();
         self.0.config.work.run(move || change(&mut **metadata.lock())).await
+    }
+
+    /// The addresses of the nodes that exist at the moment, named or not. The error says in words why they are not known.
+    async fn discovered(&self) -> Result<Vec<String>, String> {
+        let found = timeout(ASK, self.0.discovery.addresses()).await;
+        found.unwrap_or_else(|_| Err(format!("their addresses were not found within {ASK:?}")))
     }
 
     fn client(&self, address: &str) -> Result<MemberServiceClient<Channel>, String> {

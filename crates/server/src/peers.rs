@@ -9,7 +9,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use futures::TryStreamExt as _;
 use ticketrail_input::{limits, read_file, secret_file_name, text};
-use ticketrail_node::{Certificate, Connector, Credentials, Member, Peering, PeeringConfig, Secret, proven};
+use ticketrail_node::{Certificate, Connector, Credentials, Discovery, Member, Peering, PeeringConfig, Secret, proven};
 use ticketrail_storage::metadata::FileMetadata;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
@@ -82,6 +82,8 @@ pub(crate) fn peering(
             client_address: config.client_address(client_port),
         }
     };
+    let service = &config.peer_service_address;
+    let discovery = if service.is_empty() { Discovery::default() } else { Discovery::dns(service.clone()) };
     let config = PeeringConfig {
         member,
         peers: config.peers.0.clone(),
@@ -90,7 +92,7 @@ pub(crate) fn peering(
         connector: Connector::tcp(credentials),
         ..PeeringConfig::alone()
     };
-    Ok(Peering::new(config, Box::new(metadata))?)
+    Ok(Peering::with_discovery(config, Box::new(metadata), discovery)?)
 }
 
 /// Serves peers on `port` until `stop` ends, if there are any. They must prove one of the `credentials`. Then their connections go to

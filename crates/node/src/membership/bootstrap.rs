@@ -6,7 +6,8 @@
 //! and a founder that got a veto, ask to join.
 //!
 //! A majority of promises would not be enough: the peer that is silent may be the only one that still has the data of an
-//! earlier cluster.
+//! earlier cluster. So may a node that the list does not name, so all that [`Discovery`](crate::Discovery) finds must answer too,
+//! and can veto.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -55,6 +56,12 @@ pub(super) struct Promises {
     pub(super) veto: Option<String>,
     /// For each peer that did not answer, the reason.
     pub(super) silent: Vec<String>,
+}
+
+/// The veto of a node with this identity against founding `cluster`.
+fn veto_of(name: &str, identity: Option<pb::Identity>, cluster: ClusterId) -> Option<String> {
+    let theirs = identity.filter(|theirs| theirs.cluster != cluster.0.as_slice())?;
+    Some(format!("{name} is node {} of cluster {} already", theirs.node, hex(&theirs.cluster)))
 }
 
 impl Peering {
@@ -123,7 +130,16 @@ impl Peering {
         // the cluster that really exists. So the founder first makes sure that all named peers are empty.
         let mut promises = self.ask_for_vetoes(cluster).await;
         if promises.veto.is_none() && promises.silent.is_empty() {
-            promises = self.ask_promises(cluster).await;
+            promises = match self.ask_unnamed(cluster).await {
+                Ok(None) => self.ask_promises(cluster).await,
+                Ok(veto) => Promises { veto, ..promises },
+                Err(why) => {
+                    return Ok(Round::NotYet(format!(
+                        "expected an answer from every node of peer_service_address, since any may have the data of an earlier \
+                         cluster, but {why}"
+                    )));
+                }
+            };
         }
         if let Some(veto) = promises.veto {
             tracing::info!(veto, "not bootstrapping a cluster; asking to join one");
@@ -158,8 +174,7 @@ impl Peering {
     /// Asks the named peers whether any of them belongs to another cluster than `cluster`.
     async fn ask_for_vetoes(&self, cluster: ClusterId) -> Promises {
         let asked = self.config().others().map(|(name, address)| async move {
-            let request = pb::HelloRequest { protocol: PROTOCOL, ..pb::HelloRequest::default() };
-            let answer = self.ask(address, async move |mut client| client.hello(request).await).await?;
+            let answer = self.greet(address).await?;
             let names = self.config().names();
             if answer.identity.is_none() && answer.peers != names {
                 let (theirs, mine) = (answer.peers.join(","), names.join(","));
@@ -167,9 +182,7 @@ impl Peering {
                     "{name} was started with the peers {theirs}, and this node with {mine}: give all nodes one list"
                 ));
             }
-            let theirs = answer.identity.filter(|theirs| theirs.cluster != cluster.0.as_slice());
-            Ok(theirs
-                .map(|theirs| format!("{name} is node {} of cluster {} already", theirs.node, hex(&theirs.cluster))))
+            Ok(veto_of(name, answer.identity, cluster))
         });
         let mut promises = Promises { granted: BTreeMap::new(), veto: None, silent: Vec::new() };
         for answer in join_all(asked).await {
@@ -180,6 +193,26 @@ impl Peering {
             }
         }
         promises
+    }
+
+    /// Asks the same of all nodes that it discovers. Returns a veto, or fails with the reason why one is silent.
+    async fn ask_unnamed(&self, cluster: ClusterId) -> Result<Option<String>, String> {
+        let addresses = self.discovered().await?;
+        let mut outcome = Ok(None);
+        for answer in join_all(addresses.iter().map(|address| self.greet(address))).await {
+            match answer.map(|answer| veto_of(&answer.name, answer.identity, cluster)) {
+                Ok(None) => {}
+                Ok(veto) => return Ok(veto),
+                Err(why) => outcome = Err(why),
+            }
+        }
+        outcome
+    }
+
+    /// Asks a node who it is.
+    async fn greet(&self, address: &str) -> Result<pb::HelloResponse, String> {
+        let request = pb::HelloRequest { protocol: PROTOCOL, ..pb::HelloRequest::default() };
+        self.ask(address, async move |mut client| client.hello(request).await).await
     }
 
     /// Asks the named peers to promise that they belong to `cluster`.
@@ -214,9 +247,18 @@ impl Peering {
     }
 
     async fn try_join(&self) -> Result<Round, BootstrapError> {
+        let named: Vec<String> = self.config().others().map(|(_, address)| address.clone()).collect();
+        let Round::NotYet(why) = self.join_through(&named).await? else { return Ok(Round::Settled) };
+        Ok(match self.join_through(&self.discovered().await.unwrap_or_default()).await? {
+            Round::Settled => Round::Settled,
+            Round::NotYet(more) if more.is_empty() => Round::NotYet(why),
+            Round::NotYet(more) => Round::NotYet(format!("{why}; {more}")),
+        })
+    }
+
+    async fn join_through(&self, addresses: &[String]) -> Result<Round, BootstrapError> {
         let mut reasons = Vec::new();
-        let others: Vec<String> = self.config().others().map(|(_, address)| address.clone()).collect();
-        for address in &others {
+        for address in addresses {
             let member = Some(self.wire_member());
             let request = pb::JoinRequest { protocol: PROTOCOL, member, passed_on: false };
             match self.ask(address, async move |mut client| client.join(request).await).await {

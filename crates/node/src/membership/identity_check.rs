@@ -82,6 +82,10 @@ impl IdentityCheck {
             let cleared = *node.cleared.borrow();
             let mut elsewhere = leaders.clone();
             elsewhere.extend(node.peers.addresses.to_ask());
+            if !was_member {
+                // A node that the list does not name may have let this one in.
+                elsewhere.extend(self.peering.discovered().await.unwrap_or_default());
+            }
             let mut answers = self.say_hello(longest, [&members, &told], &elsewhere, was_member, cleared).await;
             longest = if cleared { ROUND } else { (longest + ROUND).min(ASK) };
             node.peers.addresses.found(std::mem::take(&mut answers.found));

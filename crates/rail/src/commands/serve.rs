@@ -34,6 +34,7 @@ flags! {
     listen: SocketAddr = "IP:PORT" by address,
     name: String = "NAME",
     peers: PeerList = "NAME=HOST:PORT,…",
+    peer_service_address: String = "HOST:PORT",
     peer_listen: SocketAddr = "IP:PORT" by address,
     peer_secret_file: PathBuf = "FILE",
     peer_tls_cert_file: PathBuf = "FILE",

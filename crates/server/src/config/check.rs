@@ -33,7 +33,11 @@ impl Config {
             format!("at least {PROPOSAL_QUEUE_MIN}, but it is {}", self.proposal_queue_bytes)
         })?;
         require(is_name(&self.name), "name", || format!("1 to 128 of A-Z a-z 0-9 . _ -, but it is {:?}", self.name))?;
-        for (key, address) in [("advertise_peer", &self.advertise_peer), ("advertise_client", &self.advertise_client)] {
+        for (key, address) in [
+            ("advertise_peer", &self.advertise_peer),
+            ("advertise_client", &self.advertise_client),
+            ("peer_service_address", &self.peer_service_address),
+        ] {
             require(address.is_empty() || is_address(address), key, || format!("HOST:PORT, but it is {address:?}"))?;
         }
         require(self.peers.0.is_empty() || is_address(&self.peer_address()), "advertise_peer", || {
@@ -227,6 +231,7 @@ mod tests {
             (Config { drain_timeout: Age::secs(16), ..base() }, "drain_timeout"),
             (Config { name: "a b".into(), ..base() }, "name"),
             (Config { advertise_client: "host".into(), ..base() }, "advertise_client"),
+            (Config { peer_service_address: "host".into(), ..base() }, "peer_service_address"),
             (Config { advertise_peer: ":1".into(), ..base() }, "advertise_peer"),
             (Config { name: "c".into(), peers: "a=b:1".parse().unwrap_or_default(), ..base() }, "advertise_peer"),
             (

@@ -64,6 +64,9 @@ keys! {
     /// The peers of the cluster, as NAME=HOST:PORT, separated by commas. The list is the same on each node and includes
     /// the node itself. The first peer may bootstrap the cluster; the others join it. Empty: this node is a single-node cluster.
     peers: PeerList,
+    /// A DNS name with the address of every node, as `HOST:PORT`, such as a headless Service. No cluster is bootstrapped while one of
+    /// these nodes has data or does not answer, even if `peers` does not name it. Empty: only `peers` are asked.
+    peer_service_address: String,
     /// The address for peers, as `IP:PORT`. Unused while `peers` is empty. If other machines can reach this address,
     /// peer_secret_file or peer_tls_cert_file is required.
     peer_listen: SocketAddr = "super::address::required",
@@ -226,6 +229,7 @@ impl Config {
             listen: SocketAddr::new(IpAddr::V4(ip), 50_000),
             name: host_name(),
             peers: PeerList::default(),
+            peer_service_address: String::new(),
             peer_listen: SocketAddr::new(IpAddr::V4(ip), 50_001),
             peer_secret_file: PathBuf::new(),
             peer_secret: Secret::default(),

@@ -216,7 +216,9 @@ impl Environment {
 fn foreign(key: &str) -> bool {
     let kubernetes =
         key.starts_with("port") || key.starts_with("service_") || key.contains("_service_") || key.contains("_port");
-    CLIENT_VARIABLES.contains(&key) || key.starts_with("test_") || kubernetes
+    // Earlier releases take this one for a variable of Kubernetes, so their images still start with today's manifests.
+    let is_ours = key == "peer_service_address";
+    CLIENT_VARIABLES.contains(&key) || key.starts_with("test_") || (kubernetes && !is_ours)
 }
 
 fn variable(key: &str) -> String {

@@ -110,6 +110,9 @@ spec:
             - name: TICKETRAIL_PEERS
               value: >-
                 {{ include "ticketrail.peers" . }}
+            # Also asks any other pod that exists.
+            - name: TICKETRAIL_PEER_SERVICE_ADDRESS
+              value: {{ $name }}-peers:50001
             - name: TICKETRAIL_ADVERTISE_PEER
               value: $(TICKETRAIL_NAME).{{ $name }}-peers:50001
             # The address of the leader that clients are told; it also works from other namespaces.
