@@ -58,8 +58,8 @@ impl Migration {
         self
     }
 
-    /// Also moves the sagas that would be refused as [`BranchChanged`](MigrationCause::BranchChanged). If a changed step that a saga has
-    /// decided and one that is not done are alternatives, it takes both or neither.
+    /// Also moves the sagas that would be refused as [`BranchChanged`](MigrationCause::BranchChanged). If the differences between
+    /// the versions are related, a saga may take both of two branches or neither, or send the wrong undo.
     pub fn allow_branch_changes(mut self) -> Self {
         self.request.allow_branch_changes = true;
         self
@@ -289,8 +289,8 @@ pub enum MigrationCause {
     NowRequired,
     /// An `each` that has begun has another list, or other inner steps.
     ListChanged,
-    /// The target differs both in a step that the saga has decided and in one that is not done, so the saga could take both branches or
-    /// neither: see [`Migration::allow_branch_changes`].
+    /// The target differs both in what the saga has done and in what it has yet to do, so the saga might follow neither version:
+    /// see [`Migration::allow_branch_changes`].
     BranchChanged,
     /// The target cannot read the saga's input, or one of its outputs.
     Unreadable,

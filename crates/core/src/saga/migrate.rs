@@ -71,7 +71,7 @@ pub struct MigrateSaga {
     /// Whether a step or an undo may change its queue although a worker of the old one may have done it.
     #[prost(bool, tag = "7")]
     pub allow_repeats: bool,
-    /// Whether the target may differ both in steps that the saga has decided and in steps that are not done.
+    /// Whether the target may differ both in what the saga has done and in what it has yet to do.
     #[prost(bool, tag = "8")]
     pub allow_branch_changes: bool,
 }
@@ -231,12 +231,12 @@ impl Move {
         check::events(txn, saga, target)?;
         let branches = Branches::of(txn, saga, &versions, &progress)?;
         let rows = Rows::of(txn, saga, &versions.numbers)?;
-        if !command.allow_branch_changes {
-            branches.check(saga)?;
-        }
         // After the refusals that last, and before those that the answer of a worker can lift.
         follow::check_leases(txn, saga, &versions)?;
         undos::check(saga, &versions, &progress)?;
+        if !command.allow_branch_changes {
+            branches.check(saga)?;
+        }
         if !command.allow_repeats {
             repeats::check(txn, saga, &versions, &progress, &changes)?;
         }
@@ -248,7 +248,7 @@ impl Move {
         let Self { versions, progress, branches, rows, to_confirm } = self;
         let proves_again = saga.can_still_prove()
             && (!saga.record.checks().is_empty() || !undos::changed_checks(&saga, &versions, &progress).is_empty());
-        let text = timeline_text(saga.record.version, branches.check(&saga).is_err(), command);
+        let text = timeline_text(saga.record.version, branches.has_conflict(), command);
         txn.header.last_migration = txn.at.index;
         saga.withdraw_checks(txn)?;
         follow::close_halted(txn, &mut saga, &progress)?;

@@ -1,5 +1,5 @@
 //! "A migration may change a saga's past or its future, but not both": however often a saga moves, the work that it has done in the end
-//! is what one of its versions does by itself. The model says what that is. Each item of a list may follow another version.
+//! is what one of its versions does by itself. The model says what that is. Only the queue of an inner step may differ between items.
 
 use std::collections::BTreeMap;
 
@@ -93,11 +93,10 @@ impl Run {
             self.migrate()?;
         }
         while self.advance()? {}
-        for item in 0..2 {
-            if self.is_completed() && self.versions.iter().all(|work| of_item(work, item) != of_item(&self.work, item))
-            {
-                return Err(format!("it has done {:?}, but its versions do {:?}", self.work, self.versions));
-            }
+        let is_mixed = |item| self.versions.iter().all(|work| of_item(work, item) != of_item(&self.work, item));
+        let has_other_steps = self.versions.iter().all(|work| !work.keys().eq(self.work.keys()));
+        if self.is_completed() && (has_other_steps || (0..2).any(is_mixed)) {
+            return Err(format!("it has done {:?}, but its versions do {:?}", self.work, self.versions));
         }
         Ok(())
     }

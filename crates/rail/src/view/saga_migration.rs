@@ -224,7 +224,7 @@ impl Card for MigrationCard {
     }
 }
 
-/// The sagas of one version that are refused for the same cause, at the same step.
+/// The sagas of one version that are refused for the same cause, at the same steps.
 #[derive(Debug, Serialize)]
 pub(crate) struct RefusalLine {
     cause: String,
@@ -242,13 +242,15 @@ pub(crate) struct RefusalLine {
 impl RefusalLine {
     /// The groups, largest first.
     fn all(sagas: &[MigrationLine]) -> Vec<Self> {
-        let mut groups: BTreeMap<(&str, &str, u32), Vec<&MigrationLine>> = BTreeMap::new();
+        let mut groups: BTreeMap<(&str, &str, u32, &str), Vec<&MigrationLine>> = BTreeMap::new();
         for saga in sagas {
             if let Some(cause) = &saga.cause {
-                groups.entry((cause, &saga.step, saga.from_version)).or_default().push(saga);
+                // This text names further steps, by which an operator decides whether to overrule the refusal.
+                let steps = if cause == MigrationCause::BranchChanged.as_str() { saga.text.as_str() } else { "" };
+                groups.entry((cause, &saga.step, saga.from_version, steps)).or_default().push(saga);
             }
         }
-        let lines = groups.into_iter().map(|((cause, step, from_version), sagas)| {
+        let lines = groups.into_iter().map(|((cause, step, from_version, _), sagas)| {
             let ids = |shadow| sagas.iter().filter(|saga| saga.shadow == shadow).map(|saga| saga.id.clone()).collect();
             Self {
                 cause: cause.to_owned(),

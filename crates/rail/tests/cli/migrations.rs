@@ -140,6 +140,22 @@ fn a_saga_whose_past_and_future_both_change_moves_only_if_that_is_allowed() {
 }
 
 #[test]
+fn refusals_that_name_other_steps_are_not_grouped() {
+    let server = Server::start(&[]);
+    let steps =
+        |of: &str| ["pay", "pack", "ship"].map(|name| format!("{{name: {name}, queue: {of}{name}}}")).join(", ");
+    apply(&server, &steps(""));
+    for id in ["o-1", "o-2"] {
+        start(&server, id);
+        settle(&server, "pay", "ack");
+    }
+    settle(&server, "pack", "ack");
+    apply(&server, &steps("shop."));
+    let report = migrate(&server, "--to 2 --dry-run").ends(5).stdout;
+    assert!(report.contains("target: pay, pack;") && report.contains("there: pack, ship;"), "{report}");
+}
+
+#[test]
 fn a_dry_run_lists_missed_undos_whatever_version_their_sagas_have() {
     let server = Server::start(&[]);
     let steps = |undo| format!("{{name: hold, queue: hold, undo: release}}, {{name: pay, queue: pay{undo}}}, {SHIP}");

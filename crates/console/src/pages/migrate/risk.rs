@@ -52,9 +52,9 @@ impl Risk {
                 "The new queue's worker does that work again, unless it shares an inbox with the old one.",
             ),
             Self::BranchChanges => (
-                "First check that no work has moved between the named steps, or to another partner.",
-                "This includes sagas that will follow neither version throughout.",
-                "Otherwise a saga may take both of two branches or neither, or send an undo to the wrong partner.",
+                "First check that all differences between the versions, and any changes of earlier migrations, are unrelated.",
+                "This includes sagas that may follow neither version throughout.",
+                "If changes are related, a saga may take both of two branches or neither, or send the wrong undo.",
             ),
         };
         html! { div { strong { (if is_allowed { after } else { before }) } " " (harm) } }

@@ -15,6 +15,9 @@ const GROUPS: usize = 20;
 const EXAMPLES: usize = 5;
 /// How many characters of a refusal are kept.
 const TEXT: usize = 600;
+/// The details of a group whose sagas have different ones.
+const VARIOUS: &str =
+    "Various other steps differ, or were changed by an earlier migration. A dry run with rail names them.";
 
 /// Why a saga keeps its version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +26,8 @@ pub(super) enum Left {
     Refused {
         cause: String,
         step: String,
+        /// The text of a `branch_changed`. It names further steps, by which a person decides whether to overrule the refusal.
+        details: Option<String>,
     },
     Ended,
     Gone,
@@ -80,11 +85,13 @@ impl Tally {
             // An outcome that is not known is no success.
             MigrationOutcome::Refused | MigrationOutcome::Other | _ => {
                 let cause = result.cause.as_ref().map_or("unknown", |cause| cause.as_str());
-                Left::Refused { cause: cause.to_owned(), step: result.step }
+                let details = (result.cause == Some(MigrationCause::BranchChanged)).then(|| cut(&result.text, TEXT));
+                Left::Refused { cause: cause.to_owned(), step: result.step, details }
             }
         };
+        let has_details = matches!(left, Left::Refused { details: Some(_), .. });
         let group = self.leave(left, &result.id, is_shadow);
-        if group.is_empty() {
+        if group.is_empty() && !has_details {
             *group = cut(&result.text, TEXT);
         }
     }
@@ -112,11 +119,12 @@ impl Tally {
     /// Counts a saga that keeps its version, and returns the text of its group.
     pub(super) fn leave(&mut self, mut left: Left, id: &str, is_shadow: bool) -> &mut String {
         let is_new = self.groups.iter().all(|group| group.left != left);
-        if let Left::Refused { step, .. } = &mut left
+        if let Left::Refused { step, details, .. } = &mut left
             && is_new
             && self.groups.len() >= GROUPS
         {
             step.clear();
+            details.iter_mut().for_each(|details| VARIOUS.clone_into(details));
         }
         let place = self.groups.iter().position(|group| group.left == left).unwrap_or_else(|| {
             self.groups.push(Group { left, sagas: 0, text: String::new(), examples: Vec::new() });
@@ -177,7 +185,7 @@ impl Tally {
 impl Group {
     fn shown(&self, url: &impl Fn(&str, bool) -> String) -> Markup {
         let (word, advice) = match &self.left {
-            Left::Refused { cause, .. } => (cause.as_str(), self.text.as_str()),
+            Left::Refused { cause, details, .. } => (cause.as_str(), details.as_deref().unwrap_or(&self.text)),
             Left::Ended => (
                 "ended",
                 "A saga that has ended keeps its version. A dry run with rail lists the undos that it has missed.",
@@ -220,8 +228,11 @@ mod tests {
     fn many_refusals_are_all_counted_and_still_fit_into_a_form() {
         let mut tally = Tally::default();
         for number in 0..10_000 {
-            let left =
-                Left::Refused { cause: format!("cause_{}", number % 13), step: format!("{:s<200}", number % 64) };
+            let left = Left::Refused {
+                cause: format!("cause_{}", number % 13),
+                step: format!("{:s<200}", number % 64),
+                details: None,
+            };
             *tally.leave(left, &format!("{number:x<256}"), false) = "t".repeat(TEXT);
         }
         assert_eq!((tally.left(), tally.groups.len()), (10_000, GROUPS + 13));

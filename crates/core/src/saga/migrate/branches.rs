@@ -5,14 +5,12 @@
 //! neither. Only an operator can tell whether two steps are such arms.
 
 use super::foresight::{Reader, check_input};
-use super::future::{Difference, FutureChange};
-use super::past::{self, Decision};
+use super::future::FutureChanges;
 use super::progress::Progress;
 use super::result::MigrationCause::{BranchChanged, Restored};
 use super::result::Stop;
 use super::stage::Stage;
-use super::{Versions, undos};
-use crate::fault::Fault;
+use super::{Versions, past, record, undos};
 use crate::query::SagaPhase;
 use crate::saga::at::At;
 use crate::saga::definition::SagaStep;
@@ -29,20 +27,18 @@ pub(super) struct Branches {
     pub under_way: Vec<At>,
     /// The decided steps with which the target disagrees.
     pub changed_past: Steps,
-    conflict: Conflict,
+    conflict: Option<Conflict>,
 }
 
-/// Changes that may not fit together.
-#[derive(Default)]
+/// Changes of the past and of the future, which may not fit together.
 struct Conflict {
     /// The decided steps that an earlier migration has changed.
     earlier: Steps,
-    /// Those that the target changes.
+    /// Those that may have gone otherwise in the target.
     past: Steps,
-    /// The names of the other steps that it changes.
-    future: Vec<String>,
-    /// The done steps that get both another queue and another undo.
-    undos: Steps,
+    /// Whether the saga keeps a deadline that is longer than the target's. For a shorter one, see `check_deadline`.
+    has_longer_deadline: bool,
+    future: FutureChanges,
 }
 
 impl Branches {
@@ -53,83 +49,89 @@ impl Branches {
         progress: &Progress,
     ) -> Result<Self, Stop> {
         check_input(txn, saga, &versions.target)?;
-        let undos = undos::of_other_work(saga, versions, progress)?;
-        if saga.phase()? != SagaPhase::Running {
-            return Ok(Self { conflict: Conflict { undos, ..Conflict::default() }, ..Self::default() });
+        let (is_running, earlier) = (saga.phase()? == SagaPhase::Running, saga.record.changed_past());
+        let (mut reader, mut branches) = (Reader { txn, saga, versions }, Self::default());
+        if is_running {
+            branches.unreadable = reader.stuck_on_expressions()?;
         }
-        let mut reader = Reader { txn, saga, versions };
-        let unreadable = reader.stuck_on_expressions()?;
-        let decisions = past::decisions(reader.saga, progress, &unreadable);
-        let outer = decisions.iter().filter(|step| step.at.item.is_none()).map(|step| step.at.step).collect();
-        reader.check_outputs(outer, |at| decisions.iter().any(|known| known.at == at))?;
+        let decisions = past::decisions(reader.saga, progress, &branches.unreadable)?;
         let future = reader.future_changes(&decisions)?;
-        if progress.is_restored && !reader.saga.can_still_prove() {
-            check_restored(reader.saga, versions, progress, &future)?;
-        }
-        reader.check_deadline(progress.begun)?;
-
-        let (mut changed_past, mut past) = (Steps::NONE, Steps::NONE);
-        for decision in &decisions {
-            let disagrees = reader.disagrees(decision)?;
-            if disagrees {
-                changed_past.insert(decision.at.step);
+        if is_running {
+            let outer = decisions.iter().filter(|step| step.at.item.is_none()).map(|step| step.at.step).collect();
+            reader.check_outputs(outer, |at| decisions.iter().any(|known| known.at == at))?;
+            if progress.is_restored && !reader.saga.can_still_prove() {
+                check_restored(reader.saga, versions, progress, future.switched)?;
             }
-            if (disagrees || reader.is_in_suspense(decision)?) && reader.has_future(decision, &future, &decisions)? {
+            reader.check_deadline(progress.begun)?;
+            branches.under_way =
+                decisions.iter().filter(|step| step.stage == Stage::UnderWay).map(|step| step.at).collect();
+        }
+        let mut past = Steps::NONE;
+        for decision in &decisions {
+            if reader.disagrees(decision)? {
+                branches.changed_past.insert(decision.at.step);
+            } else if is_running && reader.is_in_suspense(decision)? {
                 past.insert(decision.at.step);
             }
         }
-        let earlier = if future.is_empty() { Steps::NONE } else { reader.saga.record.changed_past() };
-        Ok(Self {
-            unreadable,
-            under_way: decisions.iter().filter(|step| step.stage == Stage::UnderWay).map(|step| step.at).collect(),
-            changed_past,
-            conflict: Conflict { earlier, past, future: future.into_iter().map(|change| change.name).collect(), undos },
-        })
+        past |= branches.changed_past;
+        let has_longer_deadline = is_running
+            && !reader.saga.has_begun_pivot()
+            && record::first_deadline_ms(reader.saga) > versions.target.definition.deadline_ms;
+        branches.conflict =
+            Some(Conflict { earlier, past, has_longer_deadline, future }).filter(|conflict| conflict.is_real(versions));
+        Ok(branches)
     }
 
-    /// Refuses a target that changes both the past and the future. An operator can overrule that, so the text names every such step.
+    /// Whether the target changes both the past and the future.
+    pub(super) fn has_conflict(&self) -> bool {
+        self.conflict.is_some()
+    }
+
+    /// Refuses such a target. An operator can overrule that, so the text names every step concerned.
     pub(super) fn check(&self, saga: &Instance) -> Result<(), Stop> {
-        let Conflict { earlier, past, future, undos } = &self.conflict;
-        let names = |steps: Steps| steps.iter().filter_map(|step| Some(saga.definition.step(step)?.name.as_str()));
-        let Some(first) = names(*earlier).chain(names(*past)).chain(names(*undos)).next() else { return Ok(()) };
-        let list = |steps| names(steps).collect::<Vec<_>>().join(", ");
-        let future = if (*earlier | *past).is_empty() { String::new() } else { future.join(", ") };
+        let Some(Conflict { earlier, past, has_longer_deadline, future }) = &self.conflict else { return Ok(()) };
+        let names = |steps: Steps| -> Vec<&str> {
+            steps.iter().filter_map(|step| Some(saga.definition.step(step)?.name.as_str())).collect()
+        };
         let findings = [
-            ("decided, and changed by an earlier migration", list(*earlier)),
-            ("decided, and different in the target", list(*past)),
-            ("still to come, and different in the target", future),
-            ("done in another queue, and given another undo", list(*undos)),
+            ("changed by an earlier migration", names(*earlier)),
+            (
+                "may have gone otherwise in the target",
+                [names(*past), Vec::from_iter(has_longer_deadline.then_some("`deadline`"))].concat(),
+            ),
+            (
+                "may go otherwise there",
+                [names(future.steps), future.others.iter().map(String::as_str).collect()].concat(),
+            ),
         ];
-        let found =
-            findings.iter().filter(|(_, steps)| !steps.is_empty()).map(|(what, steps)| format!("{what}: {steps}; "));
+        let found = || findings.iter().filter(|(_, steps)| !steps.is_empty());
         let text = format!(
-            "{}the saga would follow neither version, so let it end in its own, or allow branch changes if no work has moved between \
-             these steps or to another partner",
-            found.collect::<String>()
+            "{}; the saga might follow neither version, so let it end in its own, or allow branch changes if these and all other \
+             differences between the versions are unrelated",
+            found().map(|(what, steps)| format!("{what}: {}", steps.join(", "))).collect::<Vec<_>>().join("; ")
         );
-        Err(BranchChanged.at(first, text))
+        Err(BranchChanged.at([*earlier, *past].into_iter().flat_map(names).next().unwrap_or_default(), text))
     }
 }
 
-impl Reader<'_, '_> {
-    /// Whether any of these changes applies to the saga or the item that has made a decision.
-    fn has_future(&mut self, of: &Decision, future: &[FutureChange], decisions: &[Decision]) -> Result<bool, Fault> {
-        for change in future {
-            if of.at.item.map_or(Ok(true), |item| self.affects(change, item, decisions))? {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+impl Conflict {
+    fn is_real(&self, versions: &Versions) -> bool {
+        let Self { earlier, past, has_longer_deadline, future } = self;
+        // Some items have had an inner step or its undo, and the others get it in its new queue.
+        let moved = versions.changed(|old, new| {
+            let (queue, undo) = (new.queue.clone(), new.undo.clone());
+            !old.parent.is_empty()
+                && [SagaStep { queue, ..old.clone() }, SagaStep { undo, ..old.clone() }].contains(new)
+        });
+        let all = *past | future.steps;
+        let only_moves = future.others.is_empty() && all.len() == 1 && all & moved == all;
+        !future.is_empty() && (!earlier.is_empty() || *has_longer_deadline || !(past.is_empty() || only_moves))
     }
 }
 
 /// Looks at a saga that an earlier cluster may have run further, and that can no longer halt.
-fn check_restored(
-    saga: &Instance,
-    versions: &Versions,
-    progress: &Progress,
-    future: &[FutureChange],
-) -> Result<(), Stop> {
+fn check_restored(saga: &Instance, versions: &Versions, progress: &Progress, switched: Steps) -> Result<(), Stop> {
     let first = |steps: Steps| steps.iter().find_map(|step| saga.definition.step(step)).map(|step| &step.name);
     if let Some(name) = first(undos::changed_checks(saga, versions, progress)).filter(|_| saga.record.proof.is_some()) {
         let text = format!(
@@ -142,13 +144,12 @@ fn check_restored(
     let is_early = |step| !saga.graph.is_after_pivot(step);
     let moves =
         |old: &SagaStep, new: &SagaStep| old.queue != new.queue || (!old.undo.is_empty() && old.undo != new.undo);
-    // An added step replaces nothing that may have run.
-    let decided = future.iter().find(|change| change.how == Difference::Switched);
-    let (name, change) = match (first(versions.changed(moves) & progress.unsettled(saga).filter(is_early)), decided) {
-        (Some(name), _) => (name, "sends it to another queue"),
-        (None, Some(switched)) => (&switched.name, "may decide it otherwise"),
-        (None, None) => return Ok(()),
-    };
+    let (name, change) =
+        match (first(versions.changed(moves) & progress.unsettled(saga).filter(is_early)), first(switched)) {
+            (Some(name), _) => (name, "sends it to another queue"),
+            (None, Some(name)) => (name, "may decide it otherwise"),
+            (None, None) => return Ok(()),
+        };
     let text = format!(
         "the saga may have gone past step {name} before the restore, and the target {change}; if the lost cluster had moved the \
          saga, ask the target's workers and complete by hand what they have done; then let it end in its version"

@@ -49,9 +49,6 @@ pub(crate) struct MigrationRecord {
     /// The steps that were decided when a migration changed them. The saga's past is no longer that of its version.
     #[prost(uint32, tag = "10")]
     changed_past: u32,
-    /// The steps that were done when a migration changed their queue.
-    #[prost(uint32, tag = "11")]
-    done_elsewhere: u32,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -98,7 +95,6 @@ impl MigrationRecord {
             has_lost_version,
             unconfirmed_undos,
             changed_past,
-            done_elsewhere,
         } = self;
         let wanted = wanted.into_iter().filter_map(|WantedStep { step, item }| numbers.at(At { step, item }));
         let former_undos =
@@ -114,7 +110,6 @@ impl MigrationRecord {
             has_lost_version,
             unconfirmed_undos: numbers.set(unconfirmed_undos),
             changed_past: numbers.set(changed_past),
-            done_elsewhere: numbers.set(done_elsewhere),
         }
     }
 
@@ -159,11 +154,6 @@ impl SagaRecord {
     /// The steps that were decided when a migration changed them.
     pub(super) fn changed_past(&self) -> Steps {
         self.migration.as_ref().map_or(Steps::NONE, |migration| Steps(migration.changed_past))
-    }
-
-    /// The steps that were done when a migration changed their queue.
-    pub(super) fn done_elsewhere(&self) -> Steps {
-        self.migration.as_ref().map_or(Steps::NONE, |migration| Steps(migration.done_elsewhere))
     }
 
     /// The steps with an undo that has ended in an earlier version.
@@ -251,7 +241,7 @@ pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progre
         | branches.under_way.iter().map(|at| at.step).filter(|step| progress.attempted.has(*step)).collect();
 
     let (outer, has_other_undo) = (saga.record.marks(), changed(|old, new| old.undo != new.undo));
-    let (first_deadline_ms, standing) = (first_deadline_ms(saga), undos::standing(saga, progress));
+    let first_deadline_ms = first_deadline_ms(saga);
     let record = saga.record.migration.get_or_insert_default();
     for (item, marks) in
         [(None, outer)].into_iter().chain(progress.items.iter().map(|(item, marks)| (Some(*item), *marks)))
@@ -265,7 +255,6 @@ pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progre
     add(&mut record.changed_past, branches.changed_past);
     add(&mut record.new_undos, has_other_undo & progress.attempted);
     let moved = changed(|old, new| old.queue != new.queue);
-    add(&mut record.done_elsewhere, moved & standing);
     add(&mut record.attempted_elsewhere, moved & if progress.is_restored { progress.attempted } else { unfinished });
     for open in saga.record.open.iter_mut().filter(|open| branches.unreadable.contains(&open.at())) {
         // A gained undo lets a condition ask whether its step has failed.

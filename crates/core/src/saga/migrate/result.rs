@@ -128,7 +128,7 @@ pub enum MigrationCause {
     NowRequired = 6,
     /// It has another list there, or other inner steps.
     ListChanged = 7,
-    /// The target differs both in a step that is decided and in one that is not done, so the saga could take both branches or neither.
+    /// The target differs both in what the saga has done and in what it has yet to do, so the saga might follow neither version.
     BranchChanged = 8,
     /// A condition or a path of the target is certain to fail on its input or its outputs.
     Unreadable = 9,

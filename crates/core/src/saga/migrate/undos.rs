@@ -83,22 +83,6 @@ fn check_moved(saga: &Instance, versions: &Versions, progress: &Progress) -> Res
     Ok(())
 }
 
-/// The outer and inner steps that were done with success, early ones included, and whose undo has not ended.
-pub(super) fn standing(saga: &Instance, progress: &Progress) -> Steps {
-    let of = |marks: Marks| marks.succeeded().without(marks.undone | marks.given_up);
-    let marks = saga.record.marks();
-    of(marks) | Steps(saga.record.early).without(marks.failed | marks.ended()) | progress.in_any_item(of)
-}
-
-/// The steps that were done in another queue than the target's, and get another undo. Its worker may be another partner's.
-pub(super) fn of_other_work(saga: &Instance, versions: &Versions, progress: &Progress) -> Result<Steps, Fault> {
-    if saga.has_passed_pivot() && saga.phase()? == SagaPhase::Running {
-        return Ok(Steps::NONE);
-    }
-    let elsewhere = versions.changed(|old, new| old.queue != new.queue) | saga.record.done_elsewhere();
-    Ok(versions.changed(|old, new| old.undo != new.undo) & elsewhere & standing(saga, progress))
-}
-
 /// The steps whose check the target would have sent to another queue, or that only one version checks.
 pub(super) fn changed_checks(saga: &Instance, versions: &Versions, progress: &Progress) -> Steps {
     let succeeded = saga.record.marks().succeeded() | progress.in_any_item(Marks::succeeded);

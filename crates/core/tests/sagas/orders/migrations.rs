@@ -92,6 +92,15 @@ fn moves(world: &mut World, steps: Vec<SagaStep>) -> Result<SagaMigration, Strin
     Ok(result)
 }
 
+/// The same for a target that changes both the past and the future.
+#[track_caller]
+fn moves_if_allowed(world: &mut World, steps: Vec<SagaStep>) -> Done {
+    let command = MigrateSaga { allow_branch_changes: true, ..request(world.store(definition(steps))?, &["o-1"]) };
+    let result = results(world, &command)?.remove(0);
+    assert_eq!(result.outcome(), MigrationOutcome::Migrated, "{result:?}");
+    Ok(())
+}
+
 #[track_caller]
 fn stays(world: &mut World, steps: Vec<SagaStep>, cause: MigrationCause, step: &str) -> Done {
     let result = migrate(world, definition(steps))?;

@@ -41,8 +41,8 @@ pub(super) struct Migrate {
     /// worker does it again, unless the two share an inbox
     #[arg(long)]
     allow_repeats: bool,
-    /// Also move sagas for which the target changes both a step that they have decided and one that is not done. If those two are
-    /// alternatives, a saga takes both or neither
+    /// Also move sagas for which the target changes both what they have done and what they have yet to do. If the differences
+    /// are related, a saga may take both of two branches or neither, or send the wrong undo
     #[arg(long)]
     allow_branch_changes: bool,
     /// For how long to retry sagas that cannot move while a worker holds their message
@@ -151,7 +151,7 @@ impl Migrate {
         }
         if card.has_refused(MigrationCause::BranchChanged) {
             output::say(
-                "`branch_changed`: if no work has moved between the named steps, or to another partner, use --allow-branch-changes",
+                "`branch_changed`: compare the whole versions, and use --allow-branch-changes only if all their differences are unrelated",
             );
         }
         if card.has_refused(MigrationCause::Leased) {

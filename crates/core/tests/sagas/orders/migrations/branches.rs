@@ -185,12 +185,7 @@ fn an_operator_can_allow_both_changes_for_one_migration() -> Done {
     let second = vec![in_queue("cards", pay()), in_queue("parcels", plain("pack"))];
     let command = request(world.store(definition(second.clone()))?, &["o-1"]);
     let text = results(&mut world, &command)?.remove(0).text;
-    assert!(
-        text.starts_with(
-            "decided, and different in the target: pay; still to come, and different in the target: pack;"
-        ),
-        "{text}"
-    );
+    assert!(text.starts_with("may have gone otherwise in the target: pay; may go otherwise there: pack;"), "{text}");
     let result = results(&mut world, &MigrateSaga { allow_branch_changes: true, ..command })?.remove(0);
     assert_eq!(result.moved_steps, ["pack"]);
     assert!(info(&world)?.events.iter().any(|event| event.text == "from version 1 to 2 with branch changes"));
@@ -211,7 +206,7 @@ fn a_refusal_names_what_an_earlier_migration_has_changed() -> Done {
     let third = order(in_queue("stock", reserve()), "input.total > 50", "input.total <= 50");
     let result = migrate(&mut world, definition(third))?;
     assert_eq!((result.cause, result.step.as_str()), (Some(BranchChanged.into()), "pay"));
-    for part in ["earlier migration: pay;", "target: reserve;", "target: invoice;"] {
+    for part in ["earlier migration: pay;", "target: reserve;", "there: invoice;"] {
         assert!(result.text.contains(part), "{result:?}");
     }
     Ok(())
@@ -305,4 +300,90 @@ fn the_inner_steps_of_a_list_that_both_versions_skip_do_not_count() -> Done {
     };
     let mut world = paid(order(PAY, vec![plain("wrap")]))?;
     moves(&mut world, order("cards", vec![plain("label")])).map(drop)
+}
+
+#[test]
+fn an_undo_that_may_still_be_sent_belongs_to_the_future() -> Done {
+    let order = |card, invoice| vec![card, when(invoice, plain("invoice")), signal("approve")];
+    let card = || optional(plain("card"));
+    let mut world = started(order(card(), "input.total > 100"), ORDER)?;
+    answer(&mut world, "card", &unavailable())?;
+    answer(&mut world, "card", &rejected())?;
+    let refunded = || undone_in("refunds", card());
+    stays(&mut world, order(refunded(), "input.total > 100 or steps.card.failed"), BranchChanged, "invoice")?;
+    moves(&mut world, order(refunded(), "input.total > 100")).map(drop)
+}
+
+#[test]
+fn an_undo_that_has_ended_belongs_to_the_past() -> Done {
+    let order = |first, second| vec![step("note", "notes", first), step("pay", PAY, second), signal("approve")];
+    let mut world = started(order("notes.void", VOID), ORDER)?;
+    do_one(&mut world, "notes")?;
+    do_one(&mut world, PAY)?;
+    cancel(&mut world)?;
+    do_one(&mut world, VOID)?;
+    stays(&mut world, order(VOID, "notes.void"), BranchChanged, "pay")?;
+    moves(&mut world, order("notes.strike", VOID)).map(drop)
+}
+
+#[test]
+fn a_window_belongs_to_the_future_until_it_runs() -> Done {
+    let order =
+        |fraud, window_ms| vec![when(fraud, plain("fraud")), SagaStep { window_ms, ..optional(signal("approve")) }];
+    let mut world = started(order("input.total > 100", 0), ORDER)?;
+    stays(&mut world, order("", 60_000), BranchChanged, "fraud")?;
+    let with_fallback = [order("input.total > 100", 60_000), vec![plain("remind")]].concat();
+    moves(&mut world, with_fallback)?;
+
+    let card = |window_ms| SagaStep { window_ms, ..optional(plain("card")) };
+    let mut world = started(vec![card(1_000), signal("approve"), plain("invoice")], ORDER)?;
+    world.pass(2_000)?;
+    stays(&mut world, vec![card(60_000), signal("approve")], BranchChanged, "card")
+}
+
+#[test]
+fn the_order_of_done_steps_belongs_to_the_past() -> Done {
+    let mut world = started(vec![plain("check"), plain("amend"), signal("packed"), plain("recheck")], ORDER)?;
+    do_one(&mut world, "check")?;
+    do_one(&mut world, "amend")?;
+    stays(&mut world, vec![plain("amend"), plain("check"), signal("packed")], BranchChanged, "check")
+}
+
+#[test]
+fn two_items_can_be_the_two_branches() -> Done {
+    let order = |condition| each("cards", "input.cards", vec![plain("verify"), when(condition, plain("charge"))]);
+    let input = r#"{"cards": [{"usual": true, "cheap": false}, {"usual": false, "cheap": true}]}"#;
+    let mut world = started(order("item.usual"), input)?;
+    do_one(&mut world, "verify")?;
+    do_one(&mut world, "charge")?;
+    stays(&mut world, order("item.cheap"), BranchChanged, "charge")
+}
+
+#[test]
+fn an_inner_step_that_is_under_way_counts_whatever_its_condition() -> Done {
+    let order = |condition, queue| each("lines", "input.lines", vec![when(condition, step("pay", queue, ""))]);
+    let mut world = started(order("", "cards"), ORDER)?;
+    moves_if_allowed(&mut world, order("input.total > 100", "cards"))?;
+    stays(&mut world, order("input.total > 100", "loans"), BranchChanged, "pay")
+}
+
+#[test]
+fn the_status_of_an_event_counts_as_its_topic_does() -> Done {
+    let order = |topic, first: &str, second: &str| {
+        let with_status = |status: &str, step| publishing(topic, SagaStep { status: status.into(), ..step });
+        vec![with_status(first, pay()), with_status(second, plain("capture"))]
+    };
+    stays(&mut paid(order("orders", "PAID", "CAPTURED"))?, order("orders", "HELD", "PAID"), BranchChanged, "pay")?;
+    moves(&mut paid(order("", "PAID", "CAPTURED"))?, order("", "HELD", "PAID")).map(drop)
+}
+
+#[test]
+fn a_longer_deadline_than_the_targets_belongs_to_the_past() -> Done {
+    let order = |window_ms| vec![pay(), SagaStep { window_ms, ..signal("approve") }];
+    let shorter = |steps| SagaDefinition { deadline_ms: 60_000, ..definition(steps) };
+    let mut world = started(order(60_000), ORDER)?;
+    let result = migrate(&mut world, shorter(order(0)))?;
+    assert!(result.cause == Some(BranchChanged.into()) && result.text.contains("`deadline`"), "{result:?}");
+    assert_eq!(migrate(&mut world, shorter(order(60_000)))?.outcome(), MigrationOutcome::Migrated);
+    Ok(())
 }

@@ -116,7 +116,7 @@ fn a_saga_that_has_moved_still_knows_where_each_undo_has_gone() -> Done {
     do_one(&mut world, "first")?;
     moves(&mut world, renumbered(order("second")))?;
     do_one(&mut world, "second")?;
-    moves(&mut world, order("third"))?;
+    moves_if_allowed(&mut world, order("third"))?;
     let queues = |world: &mut World, undo| -> Result<Vec<String>, String> {
         let mut queues = Vec::from_iter(
             missed(world, order(undo))?.iter().filter_map(|undo| undo.split(' ').nth(2)).map(String::from),

@@ -222,7 +222,7 @@ fn a_done_step_publishes_nothing_again() -> Done {
     }
     start(&mut world, ORDER)?;
     do_one(&mut world, PAY)?;
-    moves(&mut world, renumbered(vec![announced("CHARGED", pay()), announced("PACKED", plain("pack"))]))?;
+    moves_if_allowed(&mut world, renumbered(vec![announced("CHARGED", pay()), announced("PACKED", plain("pack"))]))?;
     assert_eq!(world.messages("news")?.len(), 1);
     do_one(&mut world, "pack")?;
     assert_eq!(world.messages("news")?.len(), 2);
