@@ -5,12 +5,11 @@
 //! neither. Only an operator can tell whether two steps are such arms.
 
 use super::foresight::{Reader, check_input};
-use super::future::FutureChanges;
 use super::progress::Progress;
 use super::result::MigrationCause::{BranchChanged, Restored};
 use super::result::Stop;
-use super::stage::Stage;
-use super::{Versions, past, record, undos};
+use super::stage::{PAST, PRESENT, Stage};
+use super::{Versions, past, undos};
 use crate::query::SagaPhase;
 use crate::saga::at::At;
 use crate::saga::definition::SagaStep;
@@ -25,20 +24,17 @@ pub(super) struct Branches {
     pub unreadable: Vec<At>,
     /// The steps that are being carried out.
     pub under_way: Vec<At>,
-    /// The decided steps with which the target disagrees.
-    pub changed_past: Steps,
+    /// The names of the steps, and of other parts of the definition, with which the saga may have gone otherwise so far.
+    pub changed_past: Vec<String>,
     conflict: Option<Conflict>,
 }
 
-/// Changes of the past and of the future, which may not fit together.
+/// The names of what has changed, if the changes may not fit together.
 struct Conflict {
-    /// The decided steps that an earlier migration has changed.
-    earlier: Steps,
-    /// Those that may have gone otherwise in the target.
-    past: Steps,
-    /// Whether the saga keeps a deadline that is longer than the target's. For a shorter one, see `check_deadline`.
-    has_longer_deadline: bool,
-    future: FutureChanges,
+    /// In the past, by an earlier migration.
+    earlier: Vec<String>,
+    past: Vec<String>,
+    future: Vec<String>,
 }
 
 impl Branches {
@@ -49,7 +45,7 @@ impl Branches {
         progress: &Progress,
     ) -> Result<Self, Stop> {
         check_input(txn, saga, &versions.target)?;
-        let (is_running, earlier) = (saga.phase()? == SagaPhase::Running, saga.record.changed_past());
+        let is_running = saga.phase()? == SagaPhase::Running;
         let (mut reader, mut branches) = (Reader { txn, saga, versions }, Self::default());
         if is_running {
             branches.unreadable = reader.stuck_on_expressions()?;
@@ -63,23 +59,36 @@ impl Branches {
                 check_restored(reader.saga, versions, progress, future.switched)?;
             }
             reader.check_deadline(progress.begun)?;
-            branches.under_way =
-                decisions.iter().filter(|step| step.stage == Stage::UnderWay).map(|step| step.at).collect();
+            let open = decisions.iter().filter(|step| matches!(step.stage, Stage::UnderWay { .. } | Stage::Stuck));
+            branches.under_way = open.map(|step| step.at).collect();
         }
-        let mut past = Steps::NONE;
+
+        let (mut past, mut present, mut in_suspense) = (Steps::NONE, Steps::NONE, Steps::NONE);
         for decision in &decisions {
-            if reader.disagrees(decision)? {
-                branches.changed_past.insert(decision.at.step);
-            } else if is_running && reader.is_in_suspense(decision)? {
+            let times = reader.edit_times(decision.at.step, decision.stage, decision.undo);
+            if times.has(PAST) || reader.decides_otherwise(decision)? {
                 past.insert(decision.at.step);
+            } else if is_running && reader.is_in_suspense(decision)? {
+                in_suspense.insert(decision.at.step);
             }
+            present |= Steps::of(decision.at.step).filter(|_| times.has(PRESENT));
         }
-        past |= branches.changed_past;
-        let has_longer_deadline = is_running
-            && !reader.saga.has_begun_pivot()
-            && record::first_deadline_ms(reader.saga) > versions.target.definition.deadline_ms;
-        branches.conflict =
-            Some(Conflict { earlier, past, has_longer_deadline, future }).filter(|conflict| conflict.is_real(versions));
+        let parts = if is_running { reader.past_parts() } else { Vec::new() };
+        branches.changed_past = names(reader.saga, past | present, &parts);
+
+        let conflict = Conflict {
+            earlier: reader.saga.record.changed_past().to_vec(),
+            past: names(reader.saga, past | present | in_suspense, &parts),
+            future: names(reader.saga, future.steps | present, &future.others),
+        };
+        // One edit that takes effect in the middle of a step, or between the items of a list, has nothing to conflict with.
+        let gradual = present.without(past | future.steps) | moved_inner_steps(versions);
+        let is_one_edit = conflict.earlier.is_empty()
+            && conflict.past.len() == 1
+            && conflict.past == conflict.future
+            && !(gradual & (past | present)).is_empty();
+        let has_past = !(conflict.earlier.is_empty() && conflict.past.is_empty());
+        branches.conflict = Some(conflict).filter(|conflict| has_past && !conflict.future.is_empty() && !is_one_edit);
         Ok(branches)
     }
 
@@ -90,44 +99,35 @@ impl Branches {
 
     /// Refuses such a target. An operator can overrule that, so the text names every step concerned.
     pub(super) fn check(&self, saga: &Instance) -> Result<(), Stop> {
-        let Some(Conflict { earlier, past, has_longer_deadline, future }) = &self.conflict else { return Ok(()) };
-        let names = |steps: Steps| -> Vec<&str> {
-            steps.iter().filter_map(|step| Some(saga.definition.step(step)?.name.as_str())).collect()
-        };
+        let Some(Conflict { earlier, past, future }) = &self.conflict else { return Ok(()) };
         let findings = [
-            ("changed by an earlier migration", names(*earlier)),
-            (
-                "may have gone otherwise in the target",
-                [names(*past), Vec::from_iter(has_longer_deadline.then_some("`deadline`"))].concat(),
-            ),
-            (
-                "may go otherwise there",
-                [names(future.steps), future.others.iter().map(String::as_str).collect()].concat(),
-            ),
+            ("changed by an earlier migration", earlier),
+            ("may have gone otherwise in the target", past),
+            ("may go otherwise there", future),
         ];
-        let found = || findings.iter().filter(|(_, steps)| !steps.is_empty());
+        let found = findings.iter().filter(|(_, names)| !names.is_empty());
         let text = format!(
             "{}; the saga might follow neither version, so let it end in its own, or allow branch changes if these and all other \
              differences between the versions are unrelated",
-            found().map(|(what, steps)| format!("{what}: {}", steps.join(", "))).collect::<Vec<_>>().join("; ")
+            found.map(|(what, names)| format!("{what}: {}", names.join(", "))).collect::<Vec<_>>().join("; ")
         );
-        Err(BranchChanged.at([*earlier, *past].into_iter().flat_map(names).next().unwrap_or_default(), text))
+        let step = earlier.iter().chain(past).find(|name| saga.definition.step_named(name).is_some());
+        Err(BranchChanged.at(step.map_or("", String::as_str), text))
     }
 }
 
-impl Conflict {
-    fn is_real(&self, versions: &Versions) -> bool {
-        let Self { earlier, past, has_longer_deadline, future } = self;
-        // Some items have had an inner step or its undo, and the others get it in its new queue.
-        let moved = versions.changed(|old, new| {
-            let (queue, undo) = (new.queue.clone(), new.undo.clone());
-            !old.parent.is_empty()
-                && [SagaStep { queue, ..old.clone() }, SagaStep { undo, ..old.clone() }].contains(new)
-        });
-        let all = *past | future.steps;
-        let only_moves = future.others.is_empty() && all.len() == 1 && all & moved == all;
-        !future.is_empty() && (!earlier.is_empty() || *has_longer_deadline || !(past.is_empty() || only_moves))
-    }
+/// The names of these steps, and then the others.
+fn names(saga: &Instance, steps: Steps, others: &[String]) -> Vec<String> {
+    steps.iter().filter_map(|step| saga.definition.step(step)).map(|step| &step.name).chain(others).cloned().collect()
+}
+
+/// The inner steps that differ only in their queue, or only in that of their undo.
+fn moved_inner_steps(versions: &Versions) -> Steps {
+    versions.changed(|old, new| {
+        let (queue, undo) = (new.queue.clone(), new.undo.clone());
+        let moved = [SagaStep { queue, ..old.clone() }, SagaStep { undo, ..old.clone() }];
+        !old.parent.is_empty() && old != new && moved.contains(new)
+    })
 }
 
 /// Looks at a saga that an earlier cluster may have run further, and that can no longer halt.

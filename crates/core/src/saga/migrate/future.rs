@@ -2,8 +2,8 @@
 
 use super::Versions;
 use super::foresight::Reader;
-use super::past::Decision;
-use super::stage::{Stage, Time};
+use super::past::{Decision, review_terms};
+use super::stage::{FUTURE, Stage};
 use crate::fault::Fault;
 use crate::query::SagaPhase;
 use crate::saga::definition::{SagaStep, StepKind};
@@ -20,16 +20,10 @@ pub(super) struct FutureChanges {
     pub others: Vec<String>,
 }
 
-impl FutureChanges {
-    pub(super) fn is_empty(&self) -> bool {
-        self.steps.is_empty() && self.others.is_empty()
-    }
-}
-
 impl Reader<'_, '_> {
     pub(super) fn future_changes(&mut self, decisions: &[Decision]) -> Result<FutureChanges, Fault> {
         let Versions { source, target, .. } = self.versions;
-        let differs = |known: &&Decision| self.versions.differ(known.at.step, known.stage, known.undo, Time::Future);
+        let differs = |known: &&Decision| self.edit_times(known.at.step, known.stage, known.undo).has(FUTURE);
         let steps = decisions.iter().filter(differs).map(|known| known.at.step).collect();
         let mut changes = FutureChanges { steps, ..FutureChanges::default() };
         if self.saga.phase()? == SagaPhase::Running {
@@ -38,6 +32,8 @@ impl Reader<'_, '_> {
             self.add_new(&mut changes)?;
             let events = |plan: &Plan| plan.definition.events.clone().map(|events| (events.queue, events.cancel));
             changes.others.extend((events(source) != events(target)).then(|| "`events`".to_owned()));
+            let has_other_review = review_terms(&source.definition) != review_terms(&target.definition);
+            changes.others.extend(has_other_review.then(|| "`review`".to_owned()));
         }
         let has_other_end = source.definition.cancelled != target.definition.cancelled;
         changes.others.extend(has_other_end.then(|| "`cancelled`".to_owned()));
@@ -58,7 +54,7 @@ impl Reader<'_, '_> {
                 None if self.decide(source, step, None)? == Ok(false) => continue,
                 None => does_work(old),
                 Some((number, new)) => {
-                    let is_edited = self.versions.differ(step, Stage::Pending, Time::Future, Time::Future);
+                    let is_edited = self.edit_times(step, Stage::Pending, FUTURE).has(FUTURE);
                     if old.when == new.when && !is_edited {
                         continue;
                     }

@@ -1,14 +1,16 @@
 //! A saga's past, and where the target disagrees with it. All numbers are those of the version that it leaves.
 
+use std::collections::BTreeSet;
+
 use super::foresight::Reader;
 use super::progress::Progress;
-use super::stage::{Stage, Time};
-use super::{Versions, missed, undos};
+use super::stage::{FUTURE, NEVER, PAST, Stage, Times};
+use super::{Versions, missed, record, undos};
 use crate::condition::Undecided;
 use crate::fault::Fault;
 use crate::query::SagaPhase;
 use crate::saga::at::At;
-use crate::saga::definition::StepKind;
+use crate::saga::definition::{SagaDefinition, StepKind};
 use crate::saga::instance::Instance;
 use crate::saga::steps::Steps;
 
@@ -17,7 +19,7 @@ pub(super) struct Decision {
     pub at: At,
     pub stage: Stage,
     /// When its undo matters.
-    pub undo: Time,
+    pub undo: Times,
     was_given_up: bool,
 }
 
@@ -40,15 +42,15 @@ pub(super) fn decisions(saga: &Instance, progress: &Progress, unreadable: &[At])
                 step if marks.skipped.has(step) => Stage::Skipped,
                 step if !is_running && without_effect.has(step) => continue,
                 step if early.has(step) => Stage::Early,
-                step if marks.succeeded().has(step) => Stage::Succeeded,
-                step if ended.has(step) => Stage::Failed,
-                _ => Stage::UnderWay,
+                step if ended.has(step) => Stage::Ended,
+                _ if record.open(at).is_some_and(|open| open.stuck) && !record.is_halted_at(at) => Stage::Stuck,
+                step => Stage::UnderWay { was_attempted: progress.unanswered.has(step) },
             };
             let undo = match at.step {
-                step if missed::ended_undos(record.marks(), item, marks).has(step) => Time::Past,
-                step if undos::in_doubt(marks).has(step) => Time::Future,
-                step if is_confirmed || marks.skipped.has(step) || without_effect.has(step) => Time::Never,
-                _ => Time::Future,
+                step if missed::ended_undos(record.marks(), item, marks).has(step) => PAST,
+                step if undos::in_doubt(marks).has(step) => FUTURE,
+                step if is_confirmed || marks.skipped.has(step) || without_effect.has(step) => NEVER,
+                _ => FUTURE,
             };
             decisions.push(Decision { at, stage, undo, was_given_up: marks.given_up.has(at.step) });
         }
@@ -57,15 +59,19 @@ pub(super) fn decisions(saga: &Instance, progress: &Progress, unreadable: &[At])
 }
 
 impl Reader<'_, '_> {
-    /// Whether the target's version of a step may have gone otherwise so far.
-    pub(super) fn disagrees(&mut self, decision: &Decision) -> Result<bool, Fault> {
-        let Decision { at, stage, undo, was_given_up } = *decision;
+    /// Whether the target's condition may have decided a step otherwise.
+    pub(super) fn decides_otherwise(
+        &mut self,
+        &Decision { at, stage, was_given_up, .. }: &Decision,
+    ) -> Result<bool, Fault> {
         let Versions { source, target, .. } = self.versions;
-        if self.versions.differ(at.step, stage, undo, Time::Past) {
-            return Ok(true);
-        }
         let steps = source.definition.step(at.step).zip(self.versions.in_target(at.step));
-        let Some((old, (number, _))) = steps.filter(|(old, (_, new))| old.when != new.when) else { return Ok(false) };
+        let Some((old, (number, new))) = steps else { return Ok(false) };
+        if old.when == new.when {
+            // With an undo, a step in doubt has yet to fail.
+            let may_wait = stage != Stage::Early && !old.when.is_empty() && !undos::gained(self.versions).is_empty();
+            return Ok(may_wait && self.decide(target, number, at.item)? == Err(Undecided::NotKnown));
+        }
         let was_skipped = stage == Stage::Skipped;
         Ok(match self.decide(target, number, at.item)? {
             // An empty list is skipped although it is wanted.
@@ -78,9 +84,38 @@ impl Reader<'_, '_> {
         })
     }
 
+    /// The parts of the definition, other than steps, with which the saga may have gone otherwise so far.
+    pub(super) fn past_parts(&self) -> Vec<String> {
+        let (old, new) = (&self.versions.source.definition, &self.versions.target.definition);
+        let has_begun_pivot = self.saga.has_begun_pivot();
+        // For a target with a longer one, see `check_deadline`.
+        let deadline = !has_begun_pivot && record::first_deadline_ms(self.saga).min(old.deadline_ms) > new.deadline_ms;
+        // An event for which the saga had no use may have come already.
+        let start = |definition: &SagaDefinition| definition.events.as_ref().map(|events| events.start.clone());
+        let awaited = event_types(old, self.saga.record.marks().skipped);
+        let kept = self.versions.numbers.steps(self.saga.record.marks().skipped);
+        let events = start(old).unwrap_or_default() != start(new).unwrap_or_default()
+            || !event_types(new, kept).is_subset(&awaited);
+        let review = has_begun_pivot && review_terms(old) != review_terms(new);
+        let parts = [("`deadline`", deadline), ("`events`", events), ("`review`", review)];
+        parts.into_iter().filter(|(_, differs)| *differs).map(|(name, _)| name.to_owned()).collect()
+    }
+
     /// Whether a step has ended early, and its condition reads one that is still to come. Any change of the future may change its answer.
     pub(super) fn is_in_suspense(&mut self, decision: &Decision) -> Result<bool, Fault> {
         Ok(decision.stage == Stage::Early
             && self.decide(&self.versions.source, decision.at.step, None)? == Err(Undecided::NotKnown))
     }
+}
+
+/// The types of the events that end a step or cancel the saga, but for those of the `skipped` steps.
+fn event_types(definition: &SagaDefinition, skipped: Steps) -> BTreeSet<&String> {
+    let steps = (0u32..).zip(&definition.steps).filter(|(step, _)| !skipped.has(*step));
+    let of_steps = steps.flat_map(|(_, step)| [&step.done_on, &step.fail_on]);
+    of_steps.chain(definition.events.iter().map(|events| &events.cancel)).filter(|kind| !kind.is_empty()).collect()
+}
+
+/// The time of steps from the pivot on, and the status that events may inherit after it.
+pub(super) fn review_terms(definition: &SagaDefinition) -> (Option<u64>, &str) {
+    definition.review.as_ref().map_or((None, ""), |review| (review.after_ms, review.status.as_str()))
 }

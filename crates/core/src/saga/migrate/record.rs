@@ -46,9 +46,9 @@ pub(crate) struct MigrationRecord {
     /// The new undos of a resent saga, which are sent only at a retry.
     #[prost(uint32, tag = "9")]
     unconfirmed_undos: u32,
-    /// The steps that were decided when a migration changed them. The saga's past is no longer that of its version.
-    #[prost(uint32, tag = "10")]
-    changed_past: u32,
+    /// The names of the steps, and of other parts of the definition, in which its past differs from a version that it has moved to.
+    #[prost(string, repeated, tag = "10")]
+    changed_past: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -109,7 +109,7 @@ impl MigrationRecord {
             first_deadline_ms,
             has_lost_version,
             unconfirmed_undos: numbers.set(unconfirmed_undos),
-            changed_past: numbers.set(changed_past),
+            changed_past,
         }
     }
 
@@ -151,9 +151,9 @@ impl SagaRecord {
         self.migration.as_ref().is_some_and(|migration| Steps(migration.attempted_elsewhere).has(step))
     }
 
-    /// The steps that were decided when a migration changed them.
-    pub(super) fn changed_past(&self) -> Steps {
-        self.migration.as_ref().map_or(Steps::NONE, |migration| Steps(migration.changed_past))
+    /// The names of all in which its past differs from a version that it has moved to.
+    pub(super) fn changed_past(&self) -> &[String] {
+        self.migration.as_ref().map_or(&[], |migration| &migration.changed_past)
     }
 
     /// The steps with an undo that has ended in an earlier version.
@@ -252,7 +252,8 @@ pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progre
         }
     }
     (record.oldest_version, record.first_deadline_ms, record.wanted) = (oldest_version, first_deadline_ms, wanted);
-    add(&mut record.changed_past, branches.changed_past);
+    let more = Vec::from_iter(branches.changed_past.iter().filter(|name| !record.changed_past.contains(name)).cloned());
+    record.changed_past.extend(more);
     add(&mut record.new_undos, has_other_undo & progress.attempted);
     let moved = changed(|old, new| old.queue != new.queue);
     add(&mut record.attempted_elsewhere, moved & if progress.is_restored { progress.attempted } else { unfinished });

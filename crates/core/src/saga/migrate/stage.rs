@@ -1,7 +1,10 @@
 //! How far a step has come, and so whether an edit of it changes a saga's past or its future.
 
+use std::ops::BitOr;
+
 use super::Versions;
-use crate::saga::definition::SagaStep;
+use super::foresight::Reader;
+use crate::saga::definition::{SagaDefinition, SagaStep};
 use crate::saga::graph::Graph;
 use crate::saga::steps::Steps;
 
@@ -9,39 +12,60 @@ use crate::saga::steps::Steps;
 pub(super) enum Stage {
     /// Its condition has yet to be evaluated.
     Pending,
-    UnderWay,
+    UnderWay {
+        was_attempted: bool,
+    },
+    /// It has failed, and waits for an operator.
+    Stuck,
     /// It has ended before its turn, so it is never skipped.
     Early,
-    Succeeded,
-    /// It has ended in any other way.
-    Failed,
+    Ended,
     Skipped,
 }
 
-/// The part of a saga's life that something belongs to.
+/// A set of the parts of a saga's life.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Time {
-    Past,
-    Future,
-    /// It makes no difference to this saga.
-    Never,
+pub(super) struct Times(u8);
+
+pub(super) const NEVER: Times = Times(0);
+pub(super) const PAST: Times = Times(1);
+/// Of an edit that applies to the rest of a step that is under way. The step then goes as in one version or the other.
+pub(super) const PRESENT: Times = Times(2);
+pub(super) const FUTURE: Times = Times(4);
+
+impl Times {
+    pub(super) fn has(self, time: Self) -> bool {
+        self.0 & time.0 != 0
+    }
+
+    fn only_if(self, holds: bool) -> Self {
+        if holds { self } else { NEVER }
+    }
 }
 
-impl Versions {
-    /// Whether the versions of a step differ at this time, apart from their conditions. `undo_time` is when its undo matters.
+impl BitOr for Times {
+    type Output = Self;
+
+    fn bitor(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+}
+
+impl Reader<'_, '_> {
+    /// When the versions of a step differ, apart from their conditions. `undo_time` is when its undo matters.
     ///
     /// The step is taken apart without `..`, so a new field does not compile until it has its time.
-    pub(super) fn differ(&self, step: u32, stage: Stage, undo_time: Time, time: Time) -> bool {
-        use Time::{Future, Never, Past};
-        let Some((old, (number, new))) = self.source.definition.step(step).zip(self.in_target(step)) else {
-            return false;
-        };
+    pub(super) fn edit_times(&self, step: u32, stage: Stage, undo_time: Times) -> Times {
+        let Versions { source, target, .. } = self.versions;
+        let steps = source.definition.step(step).zip(self.versions.in_target(step));
+        let Some((old, (number, new))) = steps.filter(|_| stage != Stage::Skipped) else { return NEVER };
         let SagaStep {
             queue,
             each,
             signal,
             done_on,
             fail_on,
+            key,
             publish,
             status,
             wait_ms,
@@ -57,32 +81,53 @@ impl Versions {
             when: _,
             after: _,
             pivot: _,
-            // It only decides when a message has its turn.
-            key: _,
         } = old;
-        // A step that is under way keeps the end of its window, but can gain one.
-        let window = if *window_ms == 0 { Future } else { Past };
-        // Its work, its event, its pause, its window, its retries, whether it is optional, and its place.
-        let times = match stage {
-            Stage::Pending => [Future; 7],
-            Stage::UnderWay => [Future, Future, Past, window, Future, Future, Past],
-            Stage::Early => [Past, Future, Past, Never, Never, Future, Future],
-            Stage::Succeeded => [Past, Past, Past, Never, Never, Never, Past],
-            Stage::Failed => [Past, Past, Past, Past, Past, Never, Past],
-            Stage::Skipped => [Never; 7],
-        };
-        let edits = [
-            (queue, each, signal, done_on, fail_on) != (&new.queue, &new.each, &new.signal, &new.done_on, &new.fail_on),
-            *publish != new.publish || (!publish.is_empty() && *status != new.status),
-            (wait_ms, wait_until) != (&new.wait_ms, &new.wait_until),
-            *window_ms != new.window_ms,
-            *retry != new.retry,
-            *optional != new.optional,
-            self.changes_place(step, number),
-        ];
-        edits.into_iter().zip(times).chain([(*undo != new.undo, undo_time)]).any(|(differs, at)| differs && at == time)
-    }
+        let work = (queue, each, signal, done_on, fail_on, key)
+            != (&new.queue, &new.each, &new.signal, &new.done_on, &new.fail_on, &new.key);
+        let is_inherited = inherits_status(&source.definition) || inherits_status(&target.definition);
+        let event = *publish != new.publish || (*status != new.status && (is_inherited || !publish.is_empty()));
+        let pause = (wait_ms, wait_until) != (&new.wait_ms, &new.wait_until);
+        let (window, retries) = (*window_ms != new.window_ms, *retry != new.retry);
+        let (optionality, place) = (*optional != new.optional, self.versions.changes_place(step, number));
 
+        let (past, present, future) = match stage {
+            Stage::Pending => (false, false, work || event || pause || window || retries || optionality || place),
+            Stage::UnderWay { was_attempted } => {
+                // It keeps a clock that is running. From the pivot on, it always has one.
+                let has_clock = *window_ms > 0 || self.saga.has_begun_pivot();
+                let present = (window && !has_clock) || (retries && was_attempted);
+                (
+                    pause || place || (window && has_clock),
+                    present,
+                    work || event || optionality || (retries && !was_attempted),
+                )
+            }
+            Stage::Stuck => {
+                // A retry follows the target. But if the step becomes optional, its failure stands, in whichever version it has failed.
+                let is_mended = work || window || retries;
+                let stands = optionality && (is_mended || self.saga.record.migration.is_some());
+                (pause || place || stands, false, is_mended || event || optionality)
+            }
+            Stage::Early => (work || pause, false, event || optionality || place),
+            Stage::Ended | Stage::Skipped => {
+                // Later events may inherit its status, and its place sets the order of the undos.
+                let lasts =
+                    (*status != new.status && is_inherited) || (place && undo_time == FUTURE && !undo.is_empty());
+                (work || event || pause || window || retries || optionality || place, false, lasts)
+            }
+        };
+        PAST.only_if(past) | PRESENT.only_if(present) | FUTURE.only_if(future) | undo_time.only_if(*undo != new.undo)
+    }
+}
+
+/// Whether any event has no status of its own, and so carries the saga's.
+fn inherits_status(definition: &SagaDefinition) -> bool {
+    let events = definition.steps.iter().map(|step| (&step.publish, &step.status));
+    let mut events = events.chain(definition.cancelled.iter().map(|end| (&end.publish, &end.status)));
+    events.any(|(topic, status)| !topic.is_empty() && status.is_empty())
+}
+
+impl Versions {
     /// Whether the target puts a step after other steps that both have, or on another side of the pivot. `number` is its number there.
     fn changes_place(&self, step: u32, number: u32) -> bool {
         // An inner step has a place only within its list.

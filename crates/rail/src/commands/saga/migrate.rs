@@ -151,7 +151,7 @@ impl Migrate {
         }
         if card.has_refused(MigrationCause::BranchChanged) {
             output::say(
-                "`branch_changed`: compare the whole versions, and use --allow-branch-changes only if all their differences are unrelated",
+                "`branch_changed`: use --allow-branch-changes only if all changes are unrelated, including those of earlier migrations",
             );
         }
         if card.has_refused(MigrationCause::Leased) {

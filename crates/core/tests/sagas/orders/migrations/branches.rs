@@ -1,7 +1,7 @@
 //! A migration changes a saga's past or its future, but not both.
 
 use MigrationCause::BranchChanged;
-use ticketrail_core::command::{CompleteStep, SagaEvents};
+use ticketrail_core::command::{CompleteStep, SagaEvents, SagaReview};
 
 use super::*;
 
@@ -327,18 +327,27 @@ fn an_undo_that_has_ended_belongs_to_the_past() -> Done {
 }
 
 #[test]
-fn a_window_belongs_to_the_future_until_it_runs() -> Done {
+fn a_step_that_is_under_way_can_gain_a_window_if_nothing_else_changes() -> Done {
     let order =
         |fraud, window_ms| vec![when(fraud, plain("fraud")), SagaStep { window_ms, ..optional(signal("approve")) }];
     let mut world = started(order("input.total > 100", 0), ORDER)?;
     stays(&mut world, order("", 60_000), BranchChanged, "fraud")?;
     let with_fallback = [order("input.total > 100", 60_000), vec![plain("remind")]].concat();
-    moves(&mut world, with_fallback)?;
+    stays(&mut world, with_fallback, BranchChanged, "approve")?;
+    moves(&mut world, order("input.total > 100", 60_000))?;
+    Ok(())
+}
 
-    let card = |window_ms| SagaStep { window_ms, ..optional(plain("card")) };
-    let mut world = started(vec![card(1_000), signal("approve"), plain("invoice")], ORDER)?;
-    world.pass(2_000)?;
-    stays(&mut world, vec![card(60_000), signal("approve")], BranchChanged, "card")
+#[test]
+fn the_window_of_a_step_that_has_ended_belongs_to_the_past() -> Done {
+    let order = |window_ms| vec![SagaStep { window_ms, ..optional(plain("card")) }, signal("approve")];
+    for (first, second) in [(1_000, 60_000), (60_000, 1_000)] {
+        let mut world = started([order(first), vec![plain("invoice")]].concat(), ORDER)?;
+        world.pass(2_000)?;
+        work_off(&mut world, "card")?;
+        stays(&mut world, order(second), BranchChanged, "card")?;
+    }
+    Ok(())
 }
 
 #[test]
@@ -386,4 +395,66 @@ fn a_longer_deadline_than_the_targets_belongs_to_the_past() -> Done {
     assert!(result.cause == Some(BranchChanged.into()) && result.text.contains("`deadline`"), "{result:?}");
     assert_eq!(migrate(&mut world, shorter(order(60_000)))?.outcome(), MigrationOutcome::Migrated);
     Ok(())
+}
+
+#[test]
+fn a_stuck_step_is_not_both_mended_and_passed_over() -> Done {
+    let order = |card| vec![pivot(), card, plain("ship")];
+    let mut world = started(order(step("card", "crads", "")), ORDER)?;
+    answer(&mut world, "crads", &rejected())?;
+    stays(&mut world, order(optional(plain("card"))), BranchChanged, "card")?;
+    moves(&mut world, order(plain("card")))?;
+    stays(&mut world, order(optional(plain("card"))), BranchChanged, "card")
+}
+
+#[test]
+fn a_gained_undo_changes_the_answer_of_a_condition_that_is_decided() -> Done {
+    let order = |card| vec![card, pivot(), when("steps.card.failed", plain("invoice")), signal("ship")];
+    let mut world = started(order(optional(plain("card"))), ORDER)?;
+    answer(&mut world, "card", &unavailable())?;
+    answer(&mut world, "card", &rejected())?;
+    let result = Some(StepResult::Failed(failure("NO")));
+    let give_up = CompleteStep { step: "invoice".into(), result, give_up: true, ..CompleteStep::default() };
+    change(&mut world, SagaVerb::Complete(give_up))?;
+    stays(&mut world, order(undone_in("refunds", optional(plain("card")))), BranchChanged, "invoice")
+}
+
+#[test]
+fn the_order_of_done_steps_is_also_that_of_their_undos() -> Done {
+    let mut world = paid(vec![pay(), reserve(), signal("approve")])?;
+    do_one(&mut world, RESERVE)?;
+    stays(&mut world, vec![reserve(), pay(), signal("approve")], BranchChanged, "pay")
+}
+
+#[test]
+fn an_event_of_a_new_type_may_have_come_already() -> Done {
+    let order = |start: &str, cancel: &str, done_on: &str| SagaDefinition {
+        events: Some(SagaEvents { queue: "events".into(), start: start.into(), cancel: cancel.into() }),
+        ..definition(vec![pay(), SagaStep { done_on: done_on.into(), ..signal("settled") }])
+    };
+    let mut world = World { is_modelled: false, ..World::in_format(UseFormat::newest())? };
+    define(&mut world, order("Placed", "", "Settled"))?;
+    start(&mut world, ORDER)?;
+    for target in [order("Paid", "", ""), order("Placed", "Fraud", "Settled"), order("Placed", "", "Captured")] {
+        let result = migrate(&mut world, target)?;
+        assert!(result.cause == Some(BranchChanged.into()) && result.text.contains("target: `events`"), "{result:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn after_the_pivot_a_step_that_is_under_way_keeps_its_clock() -> Done {
+    let order = |window_ms| vec![pivot(), SagaStep { window_ms, ..optional(plain("card")) }];
+    let mut world = started([order(0), vec![plain("invoice")]].concat(), ORDER)?;
+    stays(&mut world, order(3_600_000), BranchChanged, "card")?;
+    let review = Some(SagaReview { after_ms: Some(3_600_000), ..SagaReview::default() });
+    let result = migrate(&mut world, SagaDefinition { review, ..definition(order(0)) })?;
+    assert!(result.cause == Some(BranchChanged.into()) && result.text.contains("target: `review`"), "{result:?}");
+    Ok(())
+}
+
+#[test]
+fn a_status_counts_if_an_event_inherits_it() -> Done {
+    let order = |status: &str| vec![SagaStep { status: status.into(), ..pay() }, publishing("orders", plain("pack"))];
+    stays(&mut paid(order("PAID"))?, order("HELD"), BranchChanged, "pay")
 }

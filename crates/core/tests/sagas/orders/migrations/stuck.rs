@@ -112,7 +112,11 @@ fn a_retry_reads_the_new_path_of_a_stuck_list() -> Done {
 #[test]
 fn the_reviewers_of_the_target_hear_of_a_stuck_step() -> Done {
     let mut world = World { is_modelled: false, ..stuck_at_mail()? };
-    let review = SagaReview { owner: "mail-team".into(), queue: "mail.review".into(), ..SagaReview::default() };
+    let review = SagaReview {
+        owner: "mail-team".into(),
+        queue: "mail.review".into(),
+        ..definition(Vec::new()).review.unwrap_or_default()
+    };
     let steps = vec![pay(), pivot(), plain("mail"), plain("invoice")];
     migrate(&mut world, SagaDefinition { review: Some(review), ..definition(steps) })?;
     assert_eq!(info(&world)?.owner, "mail-team");
