@@ -231,12 +231,13 @@ impl Move {
         check::events(txn, saga, target)?;
         let branches = Branches::of(txn, saga, &versions, &progress)?;
         let rows = Rows::of(txn, saga, &versions.numbers)?;
-        // After the refusals that last, and before those that the answer of a worker can lift.
-        follow::check_leases(txn, saga, &versions)?;
-        undos::check(saga, &versions, &progress)?;
+        // Before any refusal that can pass: it would hide this one from an operator who then overrules it for other sagas.
         if !command.allow_branch_changes {
             branches.check(saga)?;
         }
+        // After the refusals that last, and before those that the answer of a worker can lift.
+        follow::check_leases(txn, saga, &versions)?;
+        undos::check(saga, &versions, &progress)?;
         if !command.allow_repeats {
             repeats::check(txn, saga, &versions, &progress, &changes)?;
         }

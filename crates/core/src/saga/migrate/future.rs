@@ -51,14 +51,16 @@ impl Reader<'_, '_> {
             };
             let is_switched = match self.versions.in_target(step) {
                 _ if !is_pending => continue,
-                None if self.decide(source, step, None)? == Ok(false) => continue,
-                None => does_work(old),
+                None if !old.signal && self.decide(source, step, None)? == Ok(false) => continue,
+                None => does_work(old) && self.decide(source, step, None)? != Ok(false),
                 Some((number, new)) => {
                     let is_edited = self.edit_times(step, Stage::Pending, FUTURE).has(FUTURE);
                     if old.when == new.when && !is_edited {
                         continue;
                     }
                     match (self.decide(source, step, None)?, self.decide(target, number, None)?) {
+                        // A signal that comes early is not skipped.
+                        (Ok(false), Ok(false)) if is_edited && (old.signal || new.signal) => false,
                         (Ok(false), Ok(false)) => continue,
                         (Ok(true), Ok(true)) if !is_edited => continue,
                         (Ok(true), Ok(true)) => has_other_kind(old, new),
@@ -81,7 +83,7 @@ impl Reader<'_, '_> {
             let is_left_out =
                 target.graph.each_of(step).is_some_and(|each| done.has(each)) || self.skips_list_of(target, step)?;
             let has_effect = new.kind() != StepKind::Immediate || !new.publish.is_empty() || !new.status.is_empty();
-            if has_effect && !is_left_out && self.decide(target, step, None)? != Ok(false) {
+            if has_effect && !is_left_out && (new.signal || self.decide(target, step, None)? != Ok(false)) {
                 changes.others.push(new.name.clone());
             }
         }

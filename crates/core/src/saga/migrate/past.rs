@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::foresight::Reader;
 use super::progress::Progress;
 use super::stage::{FUTURE, NEVER, PAST, Stage, Times};
-use super::{Versions, missed, record, undos};
+use super::{Versions, missed, undos};
 use crate::condition::Undecided;
 use crate::fault::Fault;
 use crate::query::SagaPhase;
@@ -87,16 +87,10 @@ impl Reader<'_, '_> {
     /// The parts of the definition, other than steps, with which the saga may have gone otherwise so far.
     pub(super) fn past_parts(&self) -> Vec<String> {
         let (old, new) = (&self.versions.source.definition, &self.versions.target.definition);
-        let has_begun_pivot = self.saga.has_begun_pivot();
-        // For a target with a longer one, see `check_deadline`.
-        let deadline = !has_begun_pivot && record::first_deadline_ms(self.saga).min(old.deadline_ms) > new.deadline_ms;
-        // An event for which the saga had no use may have come already.
-        let start = |definition: &SagaDefinition| definition.events.as_ref().map(|events| events.start.clone());
-        let awaited = event_types(old, self.saga.record.marks().skipped);
-        let kept = self.versions.numbers.steps(self.saga.record.marks().skipped);
-        let events = start(old).unwrap_or_default() != start(new).unwrap_or_default()
-            || !event_types(new, kept).is_subset(&awaited);
-        let review = has_begun_pivot && review_terms(old) != review_terms(new);
+        let deadline = old.deadline_ms != new.deadline_ms;
+        // An event may have come already, and have become a dead letter.
+        let events = !event_meanings(new).is_subset(&event_meanings(old));
+        let review = self.saga.has_begun_pivot() && review_terms(old) != review_terms(new);
         let parts = [("`deadline`", deadline), ("`events`", events), ("`review`", review)];
         parts.into_iter().filter(|(_, differs)| *differs).map(|(name, _)| name.to_owned()).collect()
     }
@@ -108,11 +102,17 @@ impl Reader<'_, '_> {
     }
 }
 
-/// The types of the events that end a step or cancel the saga, but for those of the `skipped` steps.
-fn event_types(definition: &SagaDefinition, skipped: Steps) -> BTreeSet<&String> {
-    let steps = (0u32..).zip(&definition.steps).filter(|(step, _)| !skipped.has(*step));
-    let of_steps = steps.flat_map(|(_, step)| [&step.done_on, &step.fail_on]);
-    of_steps.chain(definition.events.iter().map(|events| &events.cancel)).filter(|kind| !kind.is_empty()).collect()
+/// Each type of event, with what it does and to which step. The pivot does not accept one early.
+fn event_meanings(definition: &SagaDefinition) -> BTreeSet<(&String, &'static str, &str, bool)> {
+    let of_steps = definition.steps.iter().flat_map(|step| {
+        [(&step.done_on, "done"), (&step.fail_on, "fail")]
+            .map(|(kind, does)| (kind, does, step.name.as_str(), step.pivot))
+    });
+    let of_saga = definition
+        .events
+        .iter()
+        .flat_map(|events| [(&events.start, "start", "", false), (&events.cancel, "cancel", "", false)]);
+    of_steps.chain(of_saga).filter(|(kind, ..)| !kind.is_empty()).collect()
 }
 
 /// The time of steps from the pivot on, and the status that events may inherit after it.

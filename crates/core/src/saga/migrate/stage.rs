@@ -58,7 +58,10 @@ impl Reader<'_, '_> {
     pub(super) fn edit_times(&self, step: u32, stage: Stage, undo_time: Times) -> Times {
         let Versions { source, target, .. } = self.versions;
         let steps = source.definition.step(step).zip(self.versions.in_target(step));
-        let Some((old, (number, new))) = steps.filter(|_| stage != Stage::Skipped) else { return NEVER };
+        // A signal that comes early is not skipped.
+        let Some((old, (number, new))) = steps.filter(|(old, _)| stage != Stage::Skipped || old.signal) else {
+            return NEVER;
+        };
         let SagaStep {
             queue,
             each,
@@ -85,34 +88,37 @@ impl Reader<'_, '_> {
         let work = (queue, each, signal, done_on, fail_on, key)
             != (&new.queue, &new.each, &new.signal, &new.done_on, &new.fail_on, &new.key);
         let is_inherited = inherits_status(&source.definition) || inherits_status(&target.definition);
-        let event = *publish != new.publish || (*status != new.status && (is_inherited || !publish.is_empty()));
+        let inherited =
+            is_inherited && (*status != new.status || (!status.is_empty() && self.versions.changes_line(step, number)));
+        let event = *publish != new.publish || inherited || (*status != new.status && !publish.is_empty());
         let pause = (wait_ms, wait_until) != (&new.wait_ms, &new.wait_until);
         let (window, retries) = (*window_ms != new.window_ms, *retry != new.retry);
         let (optionality, place) = (*optional != new.optional, self.versions.changes_place(step, number));
 
         let (past, present, future) = match stage {
             Stage::Pending => (false, false, work || event || pause || window || retries || optionality || place),
+            // The place of an open step also decides which outputs its message carries.
             Stage::UnderWay { was_attempted } => {
                 // It keeps a clock that is running. From the pivot on, it always has one.
                 let has_clock = *window_ms > 0 || self.saga.has_begun_pivot();
-                let present = (window && !has_clock) || (retries && was_attempted);
+                let of_failures = retries || optionality;
+                let present = (window && !has_clock) || (of_failures && was_attempted);
                 (
                     pause || place || (window && has_clock),
                     present,
-                    work || event || optionality || (retries && !was_attempted),
+                    work || event || place || (of_failures && !was_attempted),
                 )
             }
             Stage::Stuck => {
                 // A retry follows the target. But if the step becomes optional, its failure stands, in whichever version it has failed.
                 let is_mended = work || window || retries;
                 let stands = optionality && (is_mended || self.saga.record.migration.is_some());
-                (pause || place || stands, false, is_mended || event || optionality)
+                (pause || place || stands, false, is_mended || event || optionality || place)
             }
             Stage::Early => (work || pause, false, event || optionality || place),
             Stage::Ended | Stage::Skipped => {
                 // Later events may inherit its status, and its place sets the order of the undos.
-                let lasts =
-                    (*status != new.status && is_inherited) || (place && undo_time == FUTURE && !undo.is_empty());
+                let lasts = inherited || (place && undo_time == FUTURE && !undo.is_empty());
                 (work || event || pause || window || retries || optionality || place, false, lasts)
             }
         };
@@ -128,6 +134,12 @@ fn inherits_status(definition: &SagaDefinition) -> bool {
 }
 
 impl Versions {
+    /// Whether the target writes a step below other steps that both have. A saga has the status of the last done step in its text.
+    fn changes_line(&self, step: u32, number: u32) -> bool {
+        let all = Steps::first(self.source.definition.steps.len());
+        self.numbers.steps(all.filter(|other| other < step)) != self.numbers.steps(all).filter(|other| other < number)
+    }
+
     /// Whether the target puts a step after other steps that both have, or on another side of the pivot. `number` is its number there.
     fn changes_place(&self, step: u32, number: u32) -> bool {
         // An inner step has a place only within its list.

@@ -387,12 +387,15 @@ fn the_status_of_an_event_counts_as_its_topic_does() -> Done {
 }
 
 #[test]
-fn a_longer_deadline_than_the_targets_belongs_to_the_past() -> Done {
+fn the_deadline_belongs_to_the_past() -> Done {
     let order = |window_ms| vec![pay(), SagaStep { window_ms, ..signal("approve") }];
     let shorter = |steps| SagaDefinition { deadline_ms: 60_000, ..definition(steps) };
     let mut world = started(order(60_000), ORDER)?;
     let result = migrate(&mut world, shorter(order(0)))?;
     assert!(result.cause == Some(BranchChanged.into()) && result.text.contains("`deadline`"), "{result:?}");
+    let longer =
+        SagaDefinition { deadline_ms: 86_400_000, ..definition([order(60_000), vec![plain("pack")]].concat()) };
+    assert_eq!(migrate(&mut world, longer)?.cause, Some(BranchChanged.into()));
     assert_eq!(migrate(&mut world, shorter(order(60_000)))?.outcome(), MigrationOutcome::Migrated);
     Ok(())
 }
@@ -427,7 +430,7 @@ fn the_order_of_done_steps_is_also_that_of_their_undos() -> Done {
 }
 
 #[test]
-fn an_event_of_a_new_type_may_have_come_already() -> Done {
+fn an_event_with_a_new_meaning_may_have_come_already() -> Done {
     let order = |start: &str, cancel: &str, done_on: &str| SagaDefinition {
         events: Some(SagaEvents { queue: "events".into(), start: start.into(), cancel: cancel.into() }),
         ..definition(vec![pay(), SagaStep { done_on: done_on.into(), ..signal("settled") }])
@@ -435,7 +438,12 @@ fn an_event_of_a_new_type_may_have_come_already() -> Done {
     let mut world = World { is_modelled: false, ..World::in_format(UseFormat::newest())? };
     define(&mut world, order("Placed", "", "Settled"))?;
     start(&mut world, ORDER)?;
-    for target in [order("Paid", "", ""), order("Placed", "Fraud", "Settled"), order("Placed", "", "Captured")] {
+    for target in [
+        order("Paid", "", ""),
+        order("Placed", "Fraud", "Settled"),
+        order("Placed", "", "Captured"),
+        order("Placed", "Settled", ""),
+    ] {
         let result = migrate(&mut world, target)?;
         assert!(result.cause == Some(BranchChanged.into()) && result.text.contains("target: `events`"), "{result:?}");
     }
@@ -457,4 +465,46 @@ fn after_the_pivot_a_step_that_is_under_way_keeps_its_clock() -> Done {
 fn a_status_counts_if_an_event_inherits_it() -> Done {
     let order = |status: &str| vec![SagaStep { status: status.into(), ..pay() }, publishing("orders", plain("pack"))];
     stays(&mut paid(order("PAID"))?, order("HELD"), BranchChanged, "pay")
+}
+
+#[test]
+fn the_order_of_the_text_counts_if_an_event_inherits_a_status() -> Done {
+    let first = |name: &str| behind(&[], SagaStep { status: name.to_uppercase(), ..plain(name) });
+    let order = |names: [&str; 2]| {
+        [names.map(first).to_vec(), vec![behind(&names, publishing("orders", plain("pack")))]].concat()
+    };
+    let mut world = started(order(["paid", "held"]), ORDER)?;
+    do_one(&mut world, "paid")?;
+    stays(&mut world, order(["held", "paid"]), BranchChanged, "paid")
+}
+
+#[test]
+fn a_signal_counts_although_both_versions_skip_it() -> Done {
+    let review = || when("input.total > 100", signal("review"));
+    let mut world = paid(vec![pay(), plain("pack"), review()])?;
+    stays(&mut world, vec![in_queue("cards", pay()), plain("pack"), optional(review())], BranchChanged, "pay")?;
+    let mut world = started(vec![review(), plain("pack"), plain("check")], ORDER)?;
+    stays(&mut world, vec![optional(review()), plain("pack")], BranchChanged, "review")
+}
+
+#[test]
+fn the_place_of_an_open_step_decides_which_outputs_it_gets() -> Done {
+    let mut world = started(vec![plain("voucher"), pay()], ORDER)?;
+    do_one(&mut world, "voucher")?;
+    stays(&mut world, vec![plain("voucher"), behind(&[], pay())], BranchChanged, "pay")
+}
+
+#[test]
+fn a_step_that_a_worker_has_had_becomes_required_only_if_nothing_else_changes() -> Done {
+    let mut world = started(vec![optional(plain("quote")), plain("recheck")], ORDER)?;
+    receive(&mut world, "quote")?;
+    stays(&mut world, vec![plain("quote")], BranchChanged, "quote")?;
+    moves(&mut world, vec![plain("quote"), plain("recheck")]).map(drop)
+}
+
+#[test]
+fn a_lease_does_not_hide_the_refusal() -> Done {
+    let mut world = paid(vec![pay(), plain("pack")])?;
+    receive(&mut world, "pack")?;
+    stays(&mut world, vec![in_queue("cards", pay()), in_queue("parcels", plain("pack"))], BranchChanged, "pay")
 }

@@ -167,7 +167,8 @@ fn a_retry_gives_a_halted_saga_the_longer_deadline_of_its_new_version() -> Done 
     cancel(&mut world)?;
     let wait_ms = 2 * definition(Vec::new()).deadline_ms;
     let steps = vec![pay(), SagaStep { wait_ms, ..step("cool-off", "", "") }, signal("approve"), ship()];
-    assert!(migrate(&mut world, SagaDefinition { deadline_ms: 2 * wait_ms, ..definition(steps) })?.halted);
+    let version = world.store(SagaDefinition { deadline_ms: 2 * wait_ms, ..definition(steps) })?;
+    assert!(results(&mut world, &MigrateSaga { allow_branch_changes: true, ..request(version, &["o-1"]) })?[0].halted);
     retry(&mut world, "cool-off")?;
     is_halted(&world, "cool-off", HaltCause::Migrated)?;
     retry(&mut world, "cool-off")?;
