@@ -127,7 +127,7 @@ fn batch(txn: &mut Txn<'_>, command: &MigrateSaga, mode: Mode) -> Result<SagasMi
                         missed::undos(txn, &saga, &target, with_payloads)?;
                     SagaMigration { missed_undos, missed_undos_omitted, ..checked.carry_out(txn, saga, command)? }
                 }
-                Err(Stop::Refused(refusal)) => refusal.into(),
+                Err(Stop::Refused(refusal)) => branches::with_earlier_changes(&saga, refusal).into(),
                 Err(Stop::Fault(fault)) => return Err(fault.into()),
             },
         };
@@ -231,15 +231,15 @@ impl Move {
         check::events(txn, saga, target)?;
         let branches = Branches::of(txn, saga, &versions, &progress)?;
         let rows = Rows::of(txn, saga, &versions.numbers)?;
-        // Before any refusal that can pass: it would hide this one from an operator who then overrules it for other sagas.
-        if !command.allow_branch_changes {
-            branches.check(saga)?;
-        }
         // After the refusals that last, and before those that the answer of a worker can lift.
         follow::check_leases(txn, saga, &versions)?;
         undos::check(saga, &versions, &progress)?;
         if !command.allow_repeats {
             repeats::check(txn, saga, &versions, &progress, &changes)?;
+        }
+        // Last, so that it hides no other refusal that an operator can overrule.
+        if !command.allow_branch_changes {
+            branches.check(saga)?;
         }
         let to_confirm = if saga.can_still_prove() { changes.steps } else { Vec::new() };
         Ok(Self { versions, progress, branches, rows, to_confirm })

@@ -214,6 +214,7 @@ impl Expected {
                 Expected::Outcome(SagaOutcome::Cancelled(cancelled))
             }
             Told::Refused(Refusal::TooLate) => Expected::Refused("SagaTooLate"),
+            Told::Refused(Refusal::Invalid) => Expected::Refused("Invalid"),
             Told::Refused(Refusal::Leased) => Expected::Refused("SagaStepLeased"),
             Told::Refused(Refusal::NotWaiting) => Expected::Refused("SagaStepNotWaiting"),
         }

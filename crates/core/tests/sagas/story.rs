@@ -508,6 +508,12 @@ pub(crate) fn finish(world: &mut World) -> Result<(), String> {
                     changes.push(SagaChange { saga: Some(saga.key.clone()), verb: Some(verb) });
                     continue;
                 }
+                // A step whose condition a migration has replaced cannot be given up.
+                if let Some(step) = saga.asked_again.intersection(&saga.stuck).next().filter(|_| owner_helps) {
+                    let verb = SagaVerb::Retry(RetryStep { step: step.clone(), reason: String::new() });
+                    changes.push(SagaChange { saga: Some(saga.key.clone()), verb: Some(verb) });
+                    continue;
+                }
                 let mut complete = |step: &String, result| {
                     let give_up = matches!(result, StepResult::Failed(_)) && world.now.gives_up_explicitly;
                     let (undo, step, result) = (is_about_undo(saga, step), step.clone(), Some(result));

@@ -245,8 +245,8 @@ impl RefusalLine {
         let mut groups: BTreeMap<(&str, &str, u32, &str), Vec<&MigrationLine>> = BTreeMap::new();
         for saga in sagas {
             if let Some(cause) = &saga.cause {
-                // This text names further steps, by which an operator decides whether to overrule the refusal.
-                let steps = if cause == MigrationCause::BranchChanged.as_str() { saga.text.as_str() } else { "" };
+                // A text can name further steps, by which an operator decides whether to overrule a refusal. Only this one quotes data.
+                let steps = if cause == MigrationCause::Unreadable.as_str() { "" } else { saga.text.as_str() };
                 groups.entry((cause, &saga.step, saga.from_version, steps)).or_default().push(saga);
             }
         }

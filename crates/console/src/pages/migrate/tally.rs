@@ -17,7 +17,7 @@ const EXAMPLES: usize = 5;
 const TEXT: usize = 600;
 /// The details of a group whose sagas have different ones.
 const VARIOUS: &str =
-    "Various other steps differ, or were changed by an earlier migration. A dry run with rail names them.";
+    "At various other steps, which an earlier migration may have changed. A dry run with rail names them.";
 
 /// Why a saga keeps its version.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub(super) enum Left {
     Refused {
         cause: String,
         step: String,
-        /// The text of a `branch_changed`. It names further steps, by which a person decides whether to overrule the refusal.
+        /// The text, unless it quotes the saga's data. It can name further steps, by which a person decides whether to overrule a refusal.
         details: Option<String>,
     },
     Ended,
@@ -85,7 +85,7 @@ impl Tally {
             // An outcome that is not known is no success.
             MigrationOutcome::Refused | MigrationOutcome::Other | _ => {
                 let cause = result.cause.as_ref().map_or("unknown", |cause| cause.as_str());
-                let details = (result.cause == Some(MigrationCause::BranchChanged)).then(|| cut(&result.text, TEXT));
+                let details = (result.cause != Some(MigrationCause::Unreadable)).then(|| cut(&result.text, TEXT));
                 Left::Refused { cause: cause.to_owned(), step: result.step, details }
             }
         };

@@ -7,7 +7,7 @@
 use super::foresight::{Reader, check_input};
 use super::progress::Progress;
 use super::result::MigrationCause::{BranchChanged, Restored};
-use super::result::Stop;
+use super::result::{Refusal, Stop};
 use super::stage::{PAST, PRESENT, Stage};
 use super::{Versions, past, undos};
 use crate::query::SagaPhase;
@@ -64,21 +64,25 @@ impl Branches {
         }
 
         let (mut past, mut present, mut in_suspense) = (Steps::NONE, Steps::NONE, Steps::NONE);
+        // A forgotten undo is due whatever has turned the saga round.
+        let only_gains_undos =
+            !is_running && future.others.is_empty() && future.steps.without(undos::gained(versions)).is_empty();
+        let mut excused = Steps::NONE;
         for decision in &decisions {
             let times = reader.edit_times(decision.at.step, decision.stage, decision.undo);
             if times.has(PAST) || reader.decides_otherwise(decision)? {
-                past.insert(decision.at.step);
+                if only_gains_undos && decision.is_void { &mut excused } else { &mut past }.insert(decision.at.step);
             } else if is_running && reader.is_in_suspense(decision)? {
                 in_suspense.insert(decision.at.step);
             }
             present |= Steps::of(decision.at.step).filter(|_| times.has(PRESENT));
         }
-        let parts = if is_running { reader.past_parts() } else { Vec::new() };
-        branches.changed_past = names(reader.saga, past | present, &parts);
+        let parts = reader.past_parts();
+        branches.changed_past = names(reader.saga, past | present | excused, &parts);
 
         let conflict = Conflict {
             earlier: reader.saga.record.changed_past().to_vec(),
-            past: names(reader.saga, past | present | in_suspense, &parts),
+            past: names(reader.saga, past | present | in_suspense, if only_gains_undos { &[] } else { &parts }),
             future: names(reader.saga, future.steps | present, &future.others),
         };
         // One edit that takes effect in the middle of a step, or between the items of a list, has nothing to conflict with.
@@ -100,11 +104,7 @@ impl Branches {
     /// Refuses such a target. An operator can overrule that, so the text names every step concerned.
     pub(super) fn check(&self, saga: &Instance) -> Result<(), Stop> {
         let Some(Conflict { earlier, past, future }) = &self.conflict else { return Ok(()) };
-        let findings = [
-            ("changed by an earlier migration", earlier),
-            ("may have gone otherwise in the target", past),
-            ("may go otherwise there", future),
-        ];
+        let findings = [("may have gone otherwise in the target", past), ("may go otherwise there", future)];
         let found = findings.iter().filter(|(_, names)| !names.is_empty());
         let text = format!(
             "{}; the saga might follow neither version, so let it end in its own, or allow branch changes if these and all other \
@@ -114,6 +114,15 @@ impl Branches {
         let step = earlier.iter().chain(past).find(|name| saga.definition.step_named(name).is_some());
         Err(BranchChanged.at(step.map_or("", String::as_str), text))
     }
+}
+
+/// Adds to a refusal what earlier migrations have changed. No comparison of the two versions shows that, and the refusal may pass
+/// before an operator allows branch changes for all sagas.
+pub(super) fn with_earlier_changes(saga: &Instance, mut refusal: Refusal) -> Refusal {
+    if let names @ [_, ..] = saga.record.changed_past() {
+        refusal.text.insert_str(0, &format!("changed by an earlier migration: {}; ", names.join(", ")));
+    }
+    refusal
 }
 
 /// The names of these steps, and then the others.

@@ -221,7 +221,8 @@ impl Reader<'_, '_> {
             let is_in_doubt = matches!(read, Read::Flag(_, Flag::Failed))
                 && marks.unknown.without(marks.undone | marks.given_up).has(step)
                 && self.versions.target.definition.step_named(name).is_some_and(|step| !step.undo.is_empty());
-            let has_early_output = matches!(read, Read::Text(_)) && Steps(self.saga.record.early).has(step);
+            let has_early_output =
+                matches!(read, Read::Text(_)) && Steps(self.saga.record.early).without(marks.failed).has(step);
             if !(marks.done.has(step) || has_early_output) || is_in_doubt {
                 return Ok(false);
             }

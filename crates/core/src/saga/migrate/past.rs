@@ -20,11 +20,12 @@ pub(super) struct Decision {
     pub stage: Stage,
     /// When its undo matters.
     pub undo: Times,
+    /// Whether it has failed or was withdrawn, and certainly had no effect.
+    pub is_void: bool,
     was_given_up: bool,
 }
 
-/// The outer and inner steps that are decided. Those that are stuck on their condition or path, the `unreadable`, are not. A saga that
-/// compensates has no use for those that have failed without an effect.
+/// The outer and inner steps that are decided. Those that are stuck on their condition or path, the `unreadable`, are not.
 pub(super) fn decisions(saga: &Instance, progress: &Progress, unreadable: &[At]) -> Result<Vec<Decision>, Fault> {
     let (record, is_running) = (&saga.record, saga.phase()? == SagaPhase::Running);
     let (early, is_confirmed) = (Steps(record.early), is_running && saga.has_passed_pivot());
@@ -35,13 +36,13 @@ pub(super) fn decisions(saga: &Instance, progress: &Progress, unreadable: &[At])
     }
     let mut decisions = Vec::new();
     for (item, steps, marks) in begun {
-        let ended = if is_running { marks.done } else { marks.ended() };
-        let without_effect = marks.failed.without(marks.effective());
-        for at in steps.iter().map(|step| At { step, item }).filter(|at| !unreadable.contains(at)) {
+        let withdrawn = if is_running { Steps::NONE } else { marks.cancelled };
+        let ended = if is_running { marks.done } else { marks.ended() | withdrawn };
+        let without_effect = (marks.failed | withdrawn).without(marks.effective());
+        for at in (steps | withdrawn).iter().map(|step| At { step, item }).filter(|at| !unreadable.contains(at)) {
             let stage = match at.step {
                 step if marks.skipped.has(step) => Stage::Skipped,
-                step if !is_running && without_effect.has(step) => continue,
-                step if early.has(step) => Stage::Early,
+                step if early.has(step) => Stage::Early { has_failed: marks.failed.has(step) },
                 step if ended.has(step) => Stage::Ended,
                 _ if record.open(at).is_some_and(|open| open.stuck) && !record.is_halted_at(at) => Stage::Stuck,
                 step => Stage::UnderWay { was_attempted: progress.unanswered.has(step) },
@@ -52,7 +53,8 @@ pub(super) fn decisions(saga: &Instance, progress: &Progress, unreadable: &[At])
                 step if is_confirmed || marks.skipped.has(step) || without_effect.has(step) => NEVER,
                 _ => FUTURE,
             };
-            decisions.push(Decision { at, stage, undo, was_given_up: marks.given_up.has(at.step) });
+            let is_void = without_effect.has(at.step) && stage != Stage::Skipped;
+            decisions.push(Decision { at, stage, undo, is_void, was_given_up: marks.given_up.has(at.step) });
         }
     }
     Ok(decisions)
@@ -69,7 +71,9 @@ impl Reader<'_, '_> {
         let Some((old, (number, new))) = steps else { return Ok(false) };
         if old.when == new.when {
             // With an undo, a step in doubt has yet to fail.
-            let may_wait = stage != Stage::Early && !old.when.is_empty() && !undos::gained(self.versions).is_empty();
+            let may_wait = !matches!(stage, Stage::Early { .. })
+                && !old.when.is_empty()
+                && !undos::gained(self.versions).is_empty();
             return Ok(may_wait && self.decide(target, number, at.item)? == Err(Undecided::NotKnown));
         }
         let was_skipped = stage == Stage::Skipped;
@@ -89,7 +93,10 @@ impl Reader<'_, '_> {
         let (old, new) = (&self.versions.source.definition, &self.versions.target.definition);
         let deadline = old.deadline_ms != new.deadline_ms;
         // An event may have come already, and have become a dead letter.
-        let events = !event_meanings(new).is_subset(&event_meanings(old));
+        let start = |definition: &SagaDefinition| {
+            definition.events.as_ref().map(|events| events.start.clone()).unwrap_or_default()
+        };
+        let events = start(old) != start(new) || !event_meanings(new).is_subset(&event_meanings(old));
         let review = self.saga.has_begun_pivot() && review_terms(old) != review_terms(new);
         let parts = [("`deadline`", deadline), ("`events`", events), ("`review`", review)];
         parts.into_iter().filter(|(_, differs)| *differs).map(|(name, _)| name.to_owned()).collect()
@@ -97,21 +104,18 @@ impl Reader<'_, '_> {
 
     /// Whether a step has ended early, and its condition reads one that is still to come. Any change of the future may change its answer.
     pub(super) fn is_in_suspense(&mut self, decision: &Decision) -> Result<bool, Fault> {
-        Ok(decision.stage == Stage::Early
+        Ok(matches!(decision.stage, Stage::Early { .. })
             && self.decide(&self.versions.source, decision.at.step, None)? == Err(Undecided::NotKnown))
     }
 }
 
-/// Each type of event, with what it does and to which step. The pivot does not accept one early.
+/// Each type of event that ends a step or cancels the saga, with what it does and to which step. The pivot does not accept one early.
 fn event_meanings(definition: &SagaDefinition) -> BTreeSet<(&String, &'static str, &str, bool)> {
     let of_steps = definition.steps.iter().flat_map(|step| {
         [(&step.done_on, "done"), (&step.fail_on, "fail")]
             .map(|(kind, does)| (kind, does, step.name.as_str(), step.pivot))
     });
-    let of_saga = definition
-        .events
-        .iter()
-        .flat_map(|events| [(&events.start, "start", "", false), (&events.cancel, "cancel", "", false)]);
+    let of_saga = definition.events.iter().map(|events| (&events.cancel, "cancel", "", false));
     of_steps.chain(of_saga).filter(|(kind, ..)| !kind.is_empty()).collect()
 }
 

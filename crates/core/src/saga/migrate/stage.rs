@@ -18,7 +18,9 @@ pub(super) enum Stage {
     /// It has failed, and waits for an operator.
     Stuck,
     /// It has ended before its turn, so it is never skipped.
-    Early,
+    Early {
+        has_failed: bool,
+    },
     Ended,
     Skipped,
 }
@@ -115,10 +117,15 @@ impl Reader<'_, '_> {
                 let stands = optionality && (is_mended || self.saga.record.migration.is_some());
                 (pause || place || stands, false, is_mended || event || optionality || place)
             }
-            Stage::Early => (work || pause, false, event || optionality || place),
+            // One that has failed may get stuck at its turn, and be retried.
+            Stage::Early { has_failed } => {
+                let is_retried_otherwise = has_failed && (work || window || retries);
+                (work || pause || is_retried_otherwise, false, event || optionality || place || is_retried_otherwise)
+            }
             Stage::Ended | Stage::Skipped => {
-                // Later events may inherit its status, and its place sets the order of the undos.
-                let lasts = inherited || (place && undo_time == FUTURE && !undo.is_empty());
+                // Later events may inherit its status, and its undo follows its place and its key.
+                let has_undo = !undo.is_empty() || source.graph.undoable.has(step);
+                let lasts = inherited || ((place || *key != new.key) && undo_time == FUTURE && has_undo);
                 (work || event || pause || window || retries || optionality || place, false, lasts)
             }
         };

@@ -17,11 +17,14 @@ impl Saga {
         let report = Failure { code: failure.code.clone(), text: text.clone() };
         let key = (call.step.clone(), call.undo);
         let is_stuck = self.is_stuck_at(&call.step, call.undo);
+        let is_operators = !call.reason.is_empty() && call.reason == failure.text;
+        if is_stuck && self.asked_again.contains(&call.step) && (call.give_up || is_operators) {
+            return Told::Refused(Refusal::Invalid);
+        }
         if call.give_up && !is_stuck {
             return Told::NotStuck;
         }
         if now.gives_up_explicitly && !call.give_up && is_stuck && self.place(&call.step) != Where::Pivot {
-            let is_operators = !call.reason.is_empty() && call.reason == failure.text;
             match self.reported.get(&key) {
                 Some(first) if !is_operators || *first == report => return Told::Completed { duplicate: true },
                 None if !is_operators => return Told::Refused(Refusal::TooLate),

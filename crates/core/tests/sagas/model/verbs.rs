@@ -32,6 +32,7 @@ pub(crate) enum Refusal {
     TooLate,
     Leased,
     NotWaiting,
+    Invalid,
 }
 
 impl Saga {

@@ -4,6 +4,7 @@ use MigrationCause::BranchChanged;
 use ticketrail_core::command::{CompleteStep, SagaEvents, SagaReview};
 
 use super::*;
+use crate::sagas::histories::is_refused;
 
 fn publishing(topic: &str, step: SagaStep) -> SagaStep {
     SagaStep { publish: topic.into(), ..step }
@@ -440,6 +441,7 @@ fn an_event_with_a_new_meaning_may_have_come_already() -> Done {
     start(&mut world, ORDER)?;
     for target in [
         order("Paid", "", ""),
+        SagaDefinition { cancelled: None, ..order("", "", "Settled") },
         order("Placed", "Fraud", "Settled"),
         order("Placed", "", "Captured"),
         order("Placed", "Settled", ""),
@@ -503,8 +505,81 @@ fn a_step_that_a_worker_has_had_becomes_required_only_if_nothing_else_changes() 
 }
 
 #[test]
-fn a_lease_does_not_hide_the_refusal() -> Done {
+fn any_refusal_names_what_an_earlier_migration_has_changed() -> Done {
     let mut world = paid(vec![pay(), plain("pack")])?;
+    moves(&mut world, vec![in_queue("cards", pay()), plain("pack")])?;
     receive(&mut world, "pack")?;
-    stays(&mut world, vec![in_queue("cards", pay()), in_queue("parcels", plain("pack"))], BranchChanged, "pay")
+    let result = migrate(&mut world, definition(vec![in_queue("cards", pay()), in_queue("parcels", plain("pack"))]))?;
+    assert_eq!(result.cause, Some(MigrationCause::Leased.into()));
+    assert!(result.text.starts_with("changed by an earlier migration: pay; "), "{result:?}");
+    Ok(())
+}
+
+#[test]
+fn the_refusal_does_not_hide_that_work_may_repeat() -> Done {
+    let mut world = paid(vec![pay(), plain("pack")])?;
+    answer(&mut world, "pack", &unavailable())?;
+    let version = world.store(definition(vec![in_queue("cards", pay()), in_queue("parcels", plain("pack"))]))?;
+    let result = results(&mut world, &MigrateSaga { allow_repeats: false, ..request(version, &["o-1"]) })?.remove(0);
+    assert_eq!(result.cause, Some(MigrationCause::MayRepeat.into()));
+    Ok(())
+}
+
+#[test]
+fn a_step_whose_condition_is_mended_is_not_given_up_before_a_retry() -> Done {
+    let order = |condition| vec![pay(), pivot(), when(condition, plain("card")), plain("ship")];
+    let mut world = paid(order("steps.pay.output.typo"))?;
+    moves(&mut world, order("input.total > 10"))?;
+    let result = Some(StepResult::Failed(failure("NO")));
+    let give_up = CompleteStep { step: "card".into(), result, give_up: true, ..CompleteStep::default() };
+    is_refused(&change(&mut world, SagaVerb::Complete(give_up))?, "Invalid");
+    retry(&mut world, "card")?;
+    do_one(&mut world, "card")
+}
+
+#[test]
+fn what_has_turned_a_saga_round_counts_unless_it_only_gains_undos() -> Done {
+    let order = |pay, queue| vec![pay, reserve(), step("fraud", queue, "")];
+    for is_rejected in [false, true] {
+        for (first, is_accepted) in [(pay(), false), (without_undo(pay()), true)] {
+            let mut world = paid(order(first, "fruad"))?;
+            do_one(&mut world, RESERVE)?;
+            if is_rejected {
+                answer(&mut world, "fruad", &rejected())?
+            } else {
+                cancel(&mut world).map(drop)?
+            }
+            let target = order(undone_in("payment.freeze", pay()), "fraud");
+            if is_accepted {
+                moves(&mut world, target).map(drop)?
+            } else {
+                stays(&mut world, target, BranchChanged, "fraud")?
+            }
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_step_that_has_failed_early_may_yet_be_carried_out() -> Done {
+    let order =
+        |queue, condition| vec![pivot(), plain("pack"), step("bill", queue, ""), when(condition, plain("remind"))];
+    let mut world = started(order("invoices", "has(steps.bill.output.due)"), ORDER)?;
+    complete(&mut world, "bill", StepResult::Failed(failure("NO")))?;
+    stays(&mut world, order("cards", "has(steps.bill.output.due)"), BranchChanged, "bill")?;
+    let late = [
+        vec![SagaStep { publish: "orders".into(), ..pivot() }],
+        order("invoices", "has(steps.bill.output.late)").split_off(1),
+    ];
+    stays(&mut world, late.concat(), BranchChanged, "confirm")
+}
+
+#[test]
+fn the_order_of_done_lists_is_also_that_of_their_undos() -> Done {
+    let list = |name: &str| each(name, "input.lines", vec![step(&format!("{name}-apply"), name, "revert")]);
+    let order = |names: [&str; 2]| [names.map(list).concat(), vec![signal("approve")]].concat();
+    let mut world = started(order(["coupons", "points"]), ORDER)?;
+    work_off(&mut world, "coupons")?;
+    work_off(&mut world, "points")?;
+    stays(&mut world, order(["points", "coupons"]), BranchChanged, "coupons")
 }
