@@ -96,12 +96,13 @@ impl Mender {
             return Some(Vec::new());
         }
         let definition = self.definition.name.clone();
-        // The workers of all queues share their records.
+        // The workers of all queues share their records, and no work moves between steps.
         let request = &v1::MigrateSagaRequest {
             definition,
             version,
             ids: ids.to_vec(),
             allow_repeats: true,
+            allow_branch_changes: true,
             ..Default::default()
         };
         let call = |channel| async move { SagaServiceClient::new(channel).migrate_saga(request.clone()).await };
