@@ -77,12 +77,18 @@ impl Branches {
             }
             present |= Steps::of(decision.at.step).filter(|_| times.has(PRESENT));
         }
-        let parts = reader.past_parts();
+        let mut parts = reader.past_parts();
+        if !is_running {
+            // They will never start, but the target may have run them by now.
+            parts.extend(reader.added_steps()?);
+        }
+        let start = Vec::from_iter(reader.starts_otherwise().then(|| "`events.start`".to_owned()));
+        parts.extend(start.clone());
         branches.changed_past = names(reader.saga, past | present | excused, &parts);
 
         let conflict = Conflict {
             earlier: reader.saga.record.changed_past().to_vec(),
-            past: names(reader.saga, past | present | in_suspense, if only_gains_undos { &[] } else { &parts }),
+            past: names(reader.saga, past | present | in_suspense, if only_gains_undos { &start } else { &parts }),
             future: names(reader.saga, future.steps | present, &future.others),
         };
         // One edit that takes effect in the middle of a step, or between the items of a list, has nothing to conflict with.

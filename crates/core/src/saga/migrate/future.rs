@@ -29,7 +29,7 @@ impl Reader<'_, '_> {
         if self.saga.phase()? == SagaPhase::Running {
             let outer = decisions.iter().filter(|known| known.at.item.is_none()).map(|known| known.at.step).collect();
             self.add_pending(&mut changes, outer)?;
-            self.add_new(&mut changes)?;
+            changes.others = self.added_steps()?;
             let events = |plan: &Plan| plan.definition.events.clone().map(|events| (events.queue, events.cancel));
             changes.others.extend((events(source) != events(target)).then(|| "`events`".to_owned()));
             let has_other_review = review_terms(&source.definition) != review_terms(&target.definition);
@@ -74,20 +74,20 @@ impl Reader<'_, '_> {
         Ok(())
     }
 
-    /// Adds the steps that only the target has.
-    fn add_new(&mut self, changes: &mut FutureChanges) -> Result<(), Fault> {
+    /// The names of the steps that only the target has, and may carry out.
+    pub(super) fn added_steps(&mut self) -> Result<Vec<String>, Fault> {
         let Versions { source, target, numbers } = self.versions;
         let kept = numbers.steps(Steps::first(source.definition.steps.len()));
-        let done = numbers.steps(self.saga.record.marks().done);
+        let (done, mut added) = (numbers.steps(self.saga.record.marks().done), Vec::new());
         for (step, new) in (0u32..).zip(&target.definition.steps).filter(|(step, _)| !kept.has(*step)) {
             let is_left_out =
                 target.graph.each_of(step).is_some_and(|each| done.has(each)) || self.skips_list_of(target, step)?;
             let has_effect = new.kind() != StepKind::Immediate || !new.publish.is_empty() || !new.status.is_empty();
             if has_effect && !is_left_out && (new.signal || self.decide(target, step, None)? != Ok(false)) {
-                changes.others.push(new.name.clone());
+                added.push(new.name.clone());
             }
         }
-        Ok(())
+        Ok(added)
     }
 
     /// Whether a step is an inner one, and its list is certain to be skipped. If only one version skips it, the list itself is a change.

@@ -11,6 +11,7 @@ use crate::fault::Fault;
 use crate::query::SagaPhase;
 use crate::saga::at::At;
 use crate::saga::definition::{SagaDefinition, StepKind};
+use crate::saga::definitions::Plan;
 use crate::saga::instance::Instance;
 use crate::saga::steps::Steps;
 
@@ -64,7 +65,7 @@ impl Reader<'_, '_> {
     /// Whether the target's condition may have decided a step otherwise.
     pub(super) fn decides_otherwise(
         &mut self,
-        &Decision { at, stage, was_given_up, .. }: &Decision,
+        &Decision { at, stage, is_void, was_given_up, .. }: &Decision,
     ) -> Result<bool, Fault> {
         let Versions { source, target, .. } = self.versions;
         let steps = source.definition.step(at.step).zip(self.versions.in_target(at.step));
@@ -82,24 +83,28 @@ impl Reader<'_, '_> {
             Ok(true) if was_skipped && old.kind() == StepKind::Each => {
                 !self.saga.list(self.txn, at.step)?.is_ok_and(|(_, items)| items.is_empty())
             }
-            // It may have been stuck on its condition.
-            Ok(true) if was_given_up => self.decide(source, at.step, at.item)? != Ok(true),
+            // It may have failed on its condition.
+            Ok(true) if was_given_up || is_void => self.decide(source, at.step, at.item)? != Ok(true),
             answer => answer != Ok(!was_skipped),
         })
     }
 
-    /// The parts of the definition, other than steps, with which the saga may have gone otherwise so far.
+    /// The parts of the definition, other than steps, with which the saga may have gone otherwise since its start.
     pub(super) fn past_parts(&self) -> Vec<String> {
         let (old, new) = (&self.versions.source.definition, &self.versions.target.definition);
         let deadline = old.deadline_ms != new.deadline_ms;
         // An event may have come already, and have become a dead letter.
-        let start = |definition: &SagaDefinition| {
-            definition.events.as_ref().map(|events| events.start.clone()).unwrap_or_default()
-        };
-        let events = start(old) != start(new) || !event_meanings(new).is_subset(&event_meanings(old));
+        let cancel = |definition: &SagaDefinition| definition.events.clone().unwrap_or_default().cancel;
+        let events = cancel(old) != cancel(new) || !event_meanings(new).is_subset(&event_meanings(old));
         let review = self.saga.has_begun_pivot() && review_terms(old) != review_terms(new);
         let parts = [("`deadline`", deadline), ("`events`", events), ("`review`", review)];
         parts.into_iter().filter(|(_, differs)| *differs).map(|(name, _)| name.to_owned()).collect()
+    }
+
+    /// Whether the target starts on another event, so that it may never have started the saga.
+    pub(super) fn starts_otherwise(&self) -> bool {
+        let start = |plan: &Plan| plan.definition.events.clone().unwrap_or_default().start;
+        start(&self.versions.source) != start(&self.versions.target)
     }
 
     /// Whether a step has ended early, and its condition reads one that is still to come. Any change of the future may change its answer.
@@ -109,14 +114,13 @@ impl Reader<'_, '_> {
     }
 }
 
-/// Each type of event that ends a step or cancels the saga, with what it does and to which step. The pivot does not accept one early.
+/// Each type of event that ends a step, with what it does and to which step. The pivot does not accept one early.
 fn event_meanings(definition: &SagaDefinition) -> BTreeSet<(&String, &'static str, &str, bool)> {
     let of_steps = definition.steps.iter().flat_map(|step| {
         [(&step.done_on, "done"), (&step.fail_on, "fail")]
             .map(|(kind, does)| (kind, does, step.name.as_str(), step.pivot))
     });
-    let of_saga = definition.events.iter().map(|events| (&events.cancel, "cancel", "", false));
-    of_steps.chain(of_saga).filter(|(kind, ..)| !kind.is_empty()).collect()
+    of_steps.filter(|(kind, ..)| !kind.is_empty()).collect()
 }
 
 /// The time of steps from the pivot on, and the status that events may inherit after it.

@@ -104,11 +104,13 @@ impl Reader<'_, '_> {
                 // It keeps a clock that is running. From the pivot on, it always has one.
                 let has_clock = *window_ms > 0 || self.saga.has_begun_pivot();
                 let of_failures = retries || optionality;
-                let present = (window && !has_clock) || (of_failures && was_attempted);
+                // From the pivot on, it may also have been stuck and retried.
+                let may_have_failed = was_attempted || self.saga.has_begun_pivot();
+                let present = (window && !has_clock) || (of_failures && may_have_failed);
                 (
-                    pause || place || (window && has_clock),
+                    pause || place || (window && has_clock) || (was_attempted && *key != new.key),
                     present,
-                    work || event || place || (of_failures && !was_attempted),
+                    work || event || place || (of_failures && !may_have_failed),
                 )
             }
             Stage::Stuck => {

@@ -447,7 +447,7 @@ fn an_event_with_a_new_meaning_may_have_come_already() -> Done {
         order("Placed", "Settled", ""),
     ] {
         let result = migrate(&mut world, target)?;
-        assert!(result.cause == Some(BranchChanged.into()) && result.text.contains("target: `events`"), "{result:?}");
+        assert!(result.cause == Some(BranchChanged.into()) && result.text.contains("target: `events"), "{result:?}");
     }
     Ok(())
 }
@@ -582,4 +582,51 @@ fn the_order_of_done_lists_is_also_that_of_their_undos() -> Done {
     work_off(&mut world, "coupons")?;
     work_off(&mut world, "points")?;
     stays(&mut world, order(["points", "coupons"]), BranchChanged, "coupons")
+}
+
+#[test]
+fn a_compensating_saga_has_missed_what_the_target_would_have_done() -> Done {
+    let frozen = || undone_in("payment.freeze", pay());
+    let order = |pay, condition| vec![pay, reserve(), when(condition, plain("fraud"))];
+    let mut world = paid(order(pay(), "steps.pay.output.typo"))?;
+    do_one(&mut world, RESERVE)?;
+    stays(&mut world, order(frozen(), "input.total > 10"), BranchChanged, "fraud")?;
+    let with_booking = [order(frozen(), "steps.pay.output.typo"), vec![behind(&[], plain("book"))]].concat();
+    let result = migrate(&mut world, definition(with_booking))?;
+    assert!(result.cause == Some(BranchChanged.into()) && result.text.contains("target: book;"), "{result:?}");
+    Ok(())
+}
+
+#[test]
+fn a_compensating_saga_keeps_the_events_that_have_started_and_cancelled_it() -> Done {
+    let order = |start: &str, cancel: &str, pay| SagaDefinition {
+        events: Some(SagaEvents { queue: "events".into(), start: start.into(), cancel: cancel.into() }),
+        ..definition(vec![pay, reserve(), signal("approve")])
+    };
+    for (first, target) in [
+        (pay(), order("Placed", "", undone_in("payment.freeze", pay()))),
+        (without_undo(pay()), order("Paid", "OutOfStock", pay())),
+    ] {
+        let mut world = World { is_modelled: false, ..World::in_format(UseFormat::newest())? };
+        define(&mut world, order("Placed", "OutOfStock", first))?;
+        start(&mut world, ORDER)?;
+        answer(&mut world, PAY, &acked(""))?;
+        answer(&mut world, RESERVE, &acked(""))?;
+        cancel(&mut world)?;
+        assert_eq!(migrate(&mut world, target)?.cause, Some(BranchChanged.into()));
+    }
+    Ok(())
+}
+
+#[test]
+fn an_attempt_keeps_its_key_and_a_retried_step_its_failure() -> Done {
+    let keyed = |key: &str| vec![SagaStep { key: key.into(), ..pay() }, plain("pack")];
+    let mut world = started(keyed("input.shopper"), r#"{"shopper": "s-1", "seller": "s-2"}"#)?;
+    receive(&mut world, PAY)?;
+    stays(&mut world, keyed("input.seller"), BranchChanged, "pay")?;
+
+    let mut world = started(vec![pivot(), plain("quote"), plain("recheck")], ORDER)?;
+    answer(&mut world, "quote", &rejected())?;
+    retry(&mut world, "quote")?;
+    stays(&mut world, vec![pivot(), optional(plain("quote"))], BranchChanged, "quote")
 }
