@@ -346,7 +346,7 @@ pub(crate) const TICK_TIMERS_SHARE: TickShare = TickShare { keys: 2_000, bytes: 
 /// copies. So it comes after all others.
 pub(crate) const TICK_SAGAS_SHARE: TickShare = TickShare { keys: 1_000, bytes: 1 << 20 };
 /// What one `MigrateSaga` may write before it stops. Other clients wait for that, so it is far less than a tick may.
-pub(crate) const MIGRATION_SHARE: TickShare = TickShare { keys: 250, bytes: 256 << 10 };
+pub(crate) const MIGRATION_SHARE: TickShare = TickShare { keys: 100, bytes: 128 << 10 };
 /// The rows of one saga that a migration may renumber. The rest of the entry is for the steps that it starts.
 pub(crate) const MIGRATION_ROWS: TickShare = TickShare { keys: 7_000, bytes: 5 << 20 };
 /// Bytes of results after which a migration stops. The missed undos of one saga may take as many.
