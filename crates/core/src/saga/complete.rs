@@ -15,6 +15,7 @@ use crate::saga::change::existing;
 use crate::saga::definition::StepKind;
 use crate::saga::instance::{Instance, OpenStep, add, remove};
 use crate::saga::message::{self, Found, Withdrawn};
+use crate::saga::migrate::mended;
 use crate::saga::outcome::Effect;
 use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
@@ -95,6 +96,9 @@ pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &CompleteStep) -> Resu
     }
     if marked::screen(txn, &saga, at, part, result, why)? {
         return Ok(StepCompleted { duplicate: true });
+    }
+    if !part.undo {
+        mended::screen(txn, &mut saga, at, result)?;
     }
     if let StepResult::Failed(failure) = result
         && give_up::screen(txn, &saga, at, part, failure, why)?

@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::fault::{Error, Fault};
 use crate::feature::Feature;
 use crate::query::SagaPhase;
-use crate::rejection::{Rejection, SagaStepRef, StepObstacle, invalid};
+use crate::rejection::{Rejection, SagaStepRef, StepObstacle};
 use crate::saga::at::At;
 use crate::saga::complete::CompleteStep;
 use crate::saga::definition::StepKind;
@@ -27,12 +27,6 @@ pub(crate) fn screen(
     why: Why<'_>,
 ) -> Result<bool, Error> {
     let is_stuck = saga.is_stuck(at, part.undo)?;
-    let asks_again = is_stuck && saga.record.open(at).is_some_and(|open| open.asks_again);
-    if asks_again && (part.give_up || is_from_operator_tool(part, failure)) {
-        let reason = "expected a retry first: the step is stuck on a condition or path of an earlier version, and a retry evaluates the \
-                      present one";
-        return Err(invalid("give_up", reason).into());
-    }
     if part.give_up {
         return match is_stuck {
             true => Ok(false),

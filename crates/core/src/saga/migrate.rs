@@ -11,6 +11,7 @@ mod follow;
 mod foresight;
 mod future;
 pub(crate) mod lost_versions;
+pub(crate) mod mended;
 mod missed;
 mod past;
 mod progress;

@@ -508,7 +508,7 @@ pub(crate) fn finish(world: &mut World) -> Result<(), String> {
                     changes.push(SagaChange { saga: Some(saga.key.clone()), verb: Some(verb) });
                     continue;
                 }
-                // A step whose condition a migration has replaced cannot be given up.
+                // A step whose condition a migration has replaced may need a retry before it can end.
                 if let Some(step) = saga.asked_again.intersection(&saga.stuck).next().filter(|_| owner_helps) {
                     let verb = SagaVerb::Retry(RetryStep { step: step.clone(), reason: String::new() });
                     changes.push(SagaChange { saga: Some(saga.key.clone()), verb: Some(verb) });

@@ -5,11 +5,13 @@
 //! neither. Only an operator can tell whether two steps are such arms.
 
 use super::foresight::{Reader, check_input};
+use super::future::FutureChanges;
+use super::past::{PastChanges, START};
 use super::progress::Progress;
 use super::result::MigrationCause::{BranchChanged, Restored};
 use super::result::{Refusal, Stop};
-use super::stage::{PAST, PRESENT, Stage};
-use super::{Versions, past, undos};
+use super::stage::Stage;
+use super::{Versions, undos};
 use crate::query::SagaPhase;
 use crate::saga::at::At;
 use crate::saga::definition::SagaStep;
@@ -37,6 +39,38 @@ struct Conflict {
     future: Vec<String>,
 }
 
+impl Conflict {
+    fn of(
+        saga: &Instance,
+        versions: &Versions,
+        past: &PastChanges,
+        future: &FutureChanges,
+        is_running: bool,
+    ) -> Option<Self> {
+        // A forgotten undo is due whatever has turned the saga round.
+        let only_gains_undos =
+            !is_running && future.others.is_empty() && future.steps.without(undos::gained(versions)).is_empty();
+        let (steps, others) = if only_gains_undos {
+            (past.with_effect, Vec::from_iter(past.others.iter().filter(|name| *name == START).cloned()))
+        } else {
+            (past.steps, past.others.clone())
+        };
+        let conflict = Self {
+            earlier: saga.record.changed_past().to_vec(),
+            past: names(saga, steps | past.present | past.in_suspense, &others),
+            future: names(saga, future.steps | past.present, &future.others),
+        };
+        // One edit that takes effect in the middle of a step, or between the items of a list, has nothing to conflict with.
+        let is_gradual = || {
+            !past.present.without(steps | future.steps).is_empty()
+                || !(moved_inner_steps(versions) & (steps | past.present)).is_empty()
+        };
+        let is_one_name = conflict.earlier.is_empty() && conflict.past.len() == 1 && conflict.past == conflict.future;
+        let has_past = !(conflict.earlier.is_empty() && conflict.past.is_empty());
+        (has_past && !conflict.future.is_empty() && !(is_one_name && is_gradual())).then_some(conflict)
+    }
+}
+
 impl Branches {
     pub(super) fn of(
         txn: &mut Txn<'_>,
@@ -46,11 +80,9 @@ impl Branches {
     ) -> Result<Self, Stop> {
         check_input(txn, saga, &versions.target)?;
         let is_running = saga.phase()? == SagaPhase::Running;
-        let (mut reader, mut branches) = (Reader { txn, saga, versions }, Self::default());
-        if is_running {
-            branches.unreadable = reader.stuck_on_expressions()?;
-        }
-        let decisions = past::decisions(reader.saga, progress, &branches.unreadable)?;
+        let mut reader = Reader { txn, saga, versions };
+        let unreadable = if is_running { reader.stuck_on_expressions()? } else { Vec::new() };
+        let decisions = reader.decisions(progress, &unreadable)?;
         let future = reader.future_changes(&decisions)?;
         if is_running {
             let outer = decisions.iter().filter(|step| step.at.item.is_none()).map(|step| step.at.step).collect();
@@ -59,47 +91,15 @@ impl Branches {
                 check_restored(reader.saga, versions, progress, future.switched)?;
             }
             reader.check_deadline(progress.begun)?;
-            let open = decisions.iter().filter(|step| matches!(step.stage, Stage::UnderWay { .. } | Stage::Stuck));
-            branches.under_way = open.map(|step| step.at).collect();
         }
-
-        let (mut past, mut present, mut in_suspense) = (Steps::NONE, Steps::NONE, Steps::NONE);
-        // A forgotten undo is due whatever has turned the saga round.
-        let only_gains_undos =
-            !is_running && future.others.is_empty() && future.steps.without(undos::gained(versions)).is_empty();
-        let mut excused = Steps::NONE;
-        for decision in &decisions {
-            let times = reader.edit_times(decision.at.step, decision.stage, decision.undo);
-            if times.has(PAST) || reader.decides_otherwise(decision)? {
-                if only_gains_undos && decision.is_void { &mut excused } else { &mut past }.insert(decision.at.step);
-            } else if is_running && reader.is_in_suspense(decision)? {
-                in_suspense.insert(decision.at.step);
-            }
-            present |= Steps::of(decision.at.step).filter(|_| times.has(PRESENT));
-        }
-        let mut parts = reader.past_parts();
-        if !is_running {
-            // They will never start, but the target may have run them by now.
-            parts.extend(reader.added_steps()?);
-        }
-        let start = Vec::from_iter(reader.starts_otherwise().then(|| "`events.start`".to_owned()));
-        parts.extend(start.clone());
-        branches.changed_past = names(reader.saga, past | present | excused, &parts);
-
-        let conflict = Conflict {
-            earlier: reader.saga.record.changed_past().to_vec(),
-            past: names(reader.saga, past | present | in_suspense, if only_gains_undos { &start } else { &parts }),
-            future: names(reader.saga, future.steps | present, &future.others),
-        };
-        // One edit that takes effect in the middle of a step, or between the items of a list, has nothing to conflict with.
-        let gradual = present.without(past | future.steps) | moved_inner_steps(versions);
-        let is_one_edit = conflict.earlier.is_empty()
-            && conflict.past.len() == 1
-            && conflict.past == conflict.future
-            && !(gradual & (past | present)).is_empty();
-        let has_past = !(conflict.earlier.is_empty() && conflict.past.is_empty());
-        branches.conflict = Some(conflict).filter(|conflict| has_past && !conflict.future.is_empty() && !is_one_edit);
-        Ok(branches)
+        let past = reader.past_changes(&decisions)?;
+        let open = decisions.iter().filter(|step| matches!(step.stage, Stage::UnderWay { .. } | Stage::Stuck));
+        Ok(Self {
+            unreadable,
+            under_way: open.filter(|_| is_running).map(|step| step.at).collect(),
+            changed_past: names(saga, past.steps | past.present, &past.others),
+            conflict: Conflict::of(saga, versions, &past, &future, is_running),
+        })
     }
 
     /// Whether the target changes both the past and the future.
@@ -156,11 +156,11 @@ fn check_restored(saga: &Instance, versions: &Versions, progress: &Progress, swi
         return Err(Restored.at(name, text));
     }
     // The worker of another queue would do the work again. After the pivot, an operator may allow that.
-    let is_early = |step| !saga.graph.is_after_pivot(step);
+    let is_up_to_pivot = |step| !saga.graph.is_after_pivot(step);
     let moves =
         |old: &SagaStep, new: &SagaStep| old.queue != new.queue || (!old.undo.is_empty() && old.undo != new.undo);
     let (name, change) =
-        match (first(versions.changed(moves) & progress.unsettled(saga).filter(is_early)), first(switched)) {
+        match (first(versions.changed(moves) & progress.unsettled(saga).filter(is_up_to_pivot)), first(switched)) {
             (Some(name), _) => (name, "sends it to another queue"),
             (None, Some(name)) => (name, "may decide it otherwise"),
             (None, None) => return Ok(()),

@@ -86,7 +86,7 @@ fn conflict<'a>(saga: &'a Instance, versions: &Versions, progress: &Progress, st
 }
 
 /// Whether a step is the pivot, and whether it comes after it.
-fn side(graph: &Graph, step: u32) -> (bool, bool) {
+pub(super) fn side(graph: &Graph, step: u32) -> (bool, bool) {
     (graph.pivot.has(step), graph.after_pivot().has(step))
 }
 

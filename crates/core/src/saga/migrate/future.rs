@@ -23,8 +23,7 @@ pub(super) struct FutureChanges {
 impl Reader<'_, '_> {
     pub(super) fn future_changes(&mut self, decisions: &[Decision]) -> Result<FutureChanges, Fault> {
         let Versions { source, target, .. } = self.versions;
-        let differs = |known: &&Decision| self.edit_times(known.at.step, known.stage, known.undo).has(FUTURE);
-        let steps = decisions.iter().filter(differs).map(|known| known.at.step).collect();
+        let steps = decisions.iter().filter(|known| known.edits.has(FUTURE)).map(|known| known.at.step).collect();
         let mut changes = FutureChanges { steps, ..FutureChanges::default() };
         if self.saga.phase()? == SagaPhase::Running {
             let outer = decisions.iter().filter(|known| known.at.item.is_none()).map(|known| known.at.step).collect();

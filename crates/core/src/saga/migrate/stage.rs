@@ -2,8 +2,8 @@
 
 use std::ops::BitOr;
 
-use super::Versions;
 use super::foresight::Reader;
+use super::{Versions, check};
 use crate::saga::definition::{SagaDefinition, SagaStep};
 use crate::saga::graph::Graph;
 use crate::saga::steps::Steps;
@@ -151,14 +151,25 @@ impl Versions {
 
     /// Whether the target puts a step after other steps that both have, or on another side of the pivot. `number` is its number there.
     fn changes_place(&self, step: u32, number: u32) -> bool {
-        // An inner step has a place only within its list.
-        let place = |graph: &Graph, step| match graph.each_of(step).and_then(|each| graph.chain(each)) {
-            Some(chain) => (chain.before(step), (false, false)),
-            None => (graph.before(step), (graph.pivot.has(step), graph.is_after_pivot(step))),
-        };
         let ((before, side), (new_before, new_side)) =
             (place(&self.source.graph, step), place(&self.target.graph, number));
         let shared = self.numbers.steps(Steps::first(self.source.definition.steps.len()));
         (self.numbers.steps(before), side) != (new_before & shared, new_side)
+    }
+
+    /// Whether a step follows another only in the source.
+    pub(super) fn waits_for_less(&self, step: u32) -> bool {
+        self.numbers.step(step).is_some_and(|number| {
+            let (before, new_before) = (place(&self.source.graph, step).0, place(&self.target.graph, number).0);
+            before.iter().any(|other| self.numbers.step(other).is_none_or(|other| !new_before.has(other)))
+        })
+    }
+}
+
+/// The steps that a step follows, and its side of the pivot. An inner step has a place only within its list.
+fn place(graph: &Graph, step: u32) -> (Steps, (bool, bool)) {
+    match graph.each_of(step).and_then(|each| graph.chain(each)) {
+        Some(chain) => (chain.before(step), (false, false)),
+        None => (graph.before(step), check::side(graph, step)),
     }
 }

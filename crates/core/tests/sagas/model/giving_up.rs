@@ -12,15 +12,15 @@ impl Saga {
         if let Some(told) = self.refuse_halted(call, result) {
             return told;
         }
+        if !call.undo && self.needs_retry(&call.step, result, now) {
+            return Told::Refused(Refusal::Invalid);
+        }
         let StepResult::Failed(failure) = result else { return self.complete(&call.step, call.undo, result, now) };
         let text = if call.reason.is_empty() { &failure.text } else { &call.reason };
         let report = Failure { code: failure.code.clone(), text: text.clone() };
         let key = (call.step.clone(), call.undo);
         let is_stuck = self.is_stuck_at(&call.step, call.undo);
         let is_operators = !call.reason.is_empty() && call.reason == failure.text;
-        if is_stuck && self.asked_again.contains(&call.step) && (call.give_up || is_operators) {
-            return Told::Refused(Refusal::Invalid);
-        }
         if call.give_up && !is_stuck {
             return Told::NotStuck;
         }

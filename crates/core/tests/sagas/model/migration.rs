@@ -1,9 +1,10 @@
 //! A saga moves to another version. The model knows its steps by name, so there is nothing to renumber. Whether it may move is
 //! not decided here: see `reachable`.
 
-use ticketrail_core::command::{SagaDefinition, SagaStep};
+use ticketrail_core::command::{SagaDefinition, SagaStep, StepResult};
 use ticketrail_core::query::SagaPhase;
 
+use super::conditions::Unanswered;
 use super::{Awaits, Now, Saga, Steps, Where, split};
 
 impl Saga {
@@ -106,6 +107,21 @@ impl Saga {
                 items.is_undoing = false;
             }
         }
+    }
+
+    /// Whether a step whose condition or path was replaced could not end in this way after a retry.
+    pub(super) fn needs_retry(&self, name: &str, result: &StepResult, now: Now) -> bool {
+        if !self.stuck.contains(name) || !self.asked_again.contains(name) {
+            return false;
+        }
+        let step = self.step(name);
+        let is_wanted = match self.decide(name) {
+            Ok(true) if !step.each.is_empty() => self.list_of(name).map(|list| !list.is_empty()),
+            Ok(true) if !step.wait_until.is_empty() => self.time_of(name, now).map(|_| true),
+            Ok(true) => self.check_key(name).map(|()| true),
+            decided => decided,
+        };
+        !matches!((is_wanted, result), (Err(Unanswered::Error), _) | (Ok(true), StepResult::Done(_)))
     }
 
     /// "A retry evaluates the new one." Returns whether the step was stuck on a condition or path that it no longer has.

@@ -525,16 +525,50 @@ fn the_refusal_does_not_hide_that_work_may_repeat() -> Done {
     Ok(())
 }
 
+fn give_up(step: &str) -> SagaVerb {
+    let result = Some(StepResult::Failed(failure("NO")));
+    SagaVerb::Complete(CompleteStep { step: step.into(), result, give_up: true, ..CompleteStep::default() })
+}
+
 #[test]
 fn a_step_whose_condition_is_mended_is_not_given_up_before_a_retry() -> Done {
     let order = |condition| vec![pay(), pivot(), when(condition, plain("card")), plain("ship")];
     let mut world = paid(order("steps.pay.output.typo"))?;
     moves(&mut world, order("input.total > 10"))?;
-    let result = Some(StepResult::Failed(failure("NO")));
-    let give_up = CompleteStep { step: "card".into(), result, give_up: true, ..CompleteStep::default() };
-    is_refused(&change(&mut world, SagaVerb::Complete(give_up))?, "Invalid");
+    is_refused(&change(&mut world, give_up("card"))?, "Invalid");
     retry(&mut world, "card")?;
     do_one(&mut world, "card")
+}
+
+#[test]
+fn a_step_whose_condition_is_mended_takes_an_output_only_if_it_is_wanted() -> Done {
+    for card in [plain("card"), signal("card")] {
+        let order = |condition| vec![pay(), pivot(), when(condition, card.clone()), plain("ship")];
+        let done = || {
+            let result = Some(StepResult::Done(Bytes::new()));
+            SagaVerb::Complete(CompleteStep { step: "card".into(), result, ..CompleteStep::default() })
+        };
+        let mut world = paid(order("steps.pay.output.typo"))?;
+        moves(&mut world, order("input.total < 10"))?;
+        is_refused(&change(&mut world, done())?, "Invalid");
+        retry(&mut world, "card")?;
+        assert!(world.sagas[0].skipped.contains("card"));
+
+        let mut world = paid(order("steps.pay.output.typo"))?;
+        moves(&mut world, order("input.total > 10"))?;
+        change(&mut world, done())?;
+        do_one(&mut world, "ship")?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_gained_undo_does_not_keep_an_unreadable_step_from_being_given_up() -> Done {
+    let order = |pay| vec![pay, pivot(), when("steps.pay.output.typo", plain("card")), plain("ship")];
+    let mut world = paid(order(without_undo(pay())))?;
+    moves(&mut world, order(pay()))?;
+    change(&mut world, give_up("card"))?;
+    do_one(&mut world, "ship")
 }
 
 #[test]
@@ -595,6 +629,18 @@ fn a_compensating_saga_has_missed_what_the_target_would_have_done() -> Done {
     let result = migrate(&mut world, definition(with_booking))?;
     assert!(result.cause == Some(BranchChanged.into()) && result.text.contains("target: book;"), "{result:?}");
     Ok(())
+}
+
+#[test]
+fn a_compensating_saga_has_missed_a_step_that_the_target_brings_forward() -> Done {
+    let mut world = paid(vec![pay(), reserve(), plain("book")])?;
+    cancel(&mut world)?;
+    stays(
+        &mut world,
+        vec![undone_in("payment.freeze", pay()), reserve(), behind(&[], plain("book"))],
+        BranchChanged,
+        "book",
+    )
 }
 
 #[test]
