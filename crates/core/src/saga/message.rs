@@ -240,7 +240,7 @@ pub(crate) fn delivery(txn: &Txn<'_>, of: &StepOfMessage, body: &[u8]) -> Result
     let started_at = Some(Timestamp(saga.record.started_ms));
     let input_checksum = input::checksum(txn, &saga, of.item.is_none().then_some(body))?;
     let (repeats_since, repeats_until) = saga.repeats(txn)?.unzip();
-    let new_undo = of.undo && saga.record.has_new_undo(of.step);
+    let new_undo = of.undo && saga.record.has_new_undo(of.at());
     let step_unknown = new_undo && saga.marks(txn, of.item)?.unknown.has(of.step);
     let message = SagaMessage { step: saga.name(of.at())?, undo: of.undo || of.check, saga: saga.record.key };
     Ok(Some(SagaDelivery {

@@ -10,6 +10,7 @@ mod deadline;
 mod follow;
 mod foresight;
 mod future;
+mod item_sets;
 pub(crate) mod lost_versions;
 pub(crate) mod mended;
 mod missed;
@@ -128,7 +129,14 @@ fn batch(txn: &mut Txn<'_>, command: &MigrateSaga, mode: Mode) -> Result<SagasMi
                         missed::undos(txn, &saga, &target, with_payloads)?;
                     SagaMigration { missed_undos, missed_undos_omitted, ..checked.carry_out(txn, saga, command)? }
                 }
-                Err(Stop::Refused(refusal)) => branches::with_earlier_changes(&saga, refusal).into(),
+                Err(Stop::Refused(refusal)) => {
+                    let SagaMigration { missed_undos, missed_undos_omitted, .. } = unmoved(txn, &saga)?;
+                    SagaMigration {
+                        missed_undos,
+                        missed_undos_omitted,
+                        ..branches::with_earlier_changes(&saga, refusal).into()
+                    }
+                }
                 Err(Stop::Fault(fault)) => return Err(fault.into()),
             },
         };

@@ -264,13 +264,7 @@ pub(super) fn act(world: &mut World, dice: &mut Dice) -> Done {
             }
             let lease = world.sagas[0].message(name).and_then(|message| message.lease.clone());
             match lease.filter(|_| message.lease.is_some() || !dice.one_in(4)) {
-                Some(lease) => {
-                    // The machine notes for a whole list that a step has left its workers, and the model for each item.
-                    let is_alike = split(name).1.is_none() || saga.version == 1 || saga.left_a_worker.contains(name);
-                    let verdict =
-                        Some(verdict(name, dice)).filter(|said| is_alike || !matches!(said, Verdict::NoEffect(_)));
-                    verdict.map_or(Ok(()), |verdict| settle(world, &lease.token, verdict).map(drop))
-                }
+                Some(lease) => settle(world, &lease.token, verdict(name, dice)).map(drop),
                 None => Ok(()),
             }
         }

@@ -50,14 +50,15 @@ impl Conflict {
         // A forgotten undo is due whatever has turned the saga round.
         let only_gains_undos =
             !is_running && future.others.is_empty() && future.steps.without(undos::gained(versions)).is_empty();
-        let (steps, others) = if only_gains_undos {
-            (past.with_effect, Vec::from_iter(past.others.iter().filter(|name| *name == START).cloned()))
-        } else {
-            (past.steps, past.others.clone())
-        };
+        let steps = if only_gains_undos { past.with_effect } else { past.steps };
+        let counts = |name: &&String| !only_gains_undos || *name == START || saga.definition.number_of(name).is_some();
         let conflict = Self {
-            earlier: saga.record.changed_past().to_vec(),
-            past: names(saga, steps | past.present | past.in_suspense, &others),
+            earlier: saga.record.changed_past().iter().filter(counts).cloned().collect(),
+            past: names(
+                saga,
+                steps | past.present | past.in_suspense,
+                &Vec::from_iter(past.others.iter().filter(counts).cloned()),
+            ),
             future: names(saga, future.steps | past.present, &future.others),
         };
         // One edit that takes effect in the middle of a step, or between the items of a list, has nothing to conflict with.

@@ -74,7 +74,12 @@ impl Reader<'_, '_> {
             let is_cause = match self.saga.stuck_event(at) {
                 _ if open.asks_again => true,
                 _ if !had_no_effect || self.saga.record.is_halted_at(at) => false,
-                Some(event) => event.code == CONDITION,
+                Some(event) if event.code != CONDITION => false,
+                // A worker or a caller may use that code too.
+                Some(_) if self.saga.step(at.step)?.kind().has_output() => {
+                    self.read(&self.versions.source, at.step, at.item)?.is_err()
+                }
+                Some(_) => true,
                 None => self.error(&self.versions.source, at.step, at.item)?.is_some(),
             };
             found.extend(is_cause.then_some(at));
@@ -182,12 +187,16 @@ impl Reader<'_, '_> {
 
     /// The error on which a step of `plan` is certain to fail, in its condition or its path.
     fn error(&mut self, plan: &Plan, step: u32, item: Option<Item>) -> Result<Option<String>, Fault> {
+        Ok(if let Err(Undecided::Error(why)) = self.read(plan, step, item)? { Some(why) } else { None })
+    }
+
+    /// Reads the condition of a step of `plan`, and its path if the step is wanted.
+    fn read(&mut self, plan: &Plan, step: u32, item: Option<Item>) -> Result<Result<(), Undecided>, Fault> {
         let path = plan.expressions.path(step).zip(plan.definition.step(step));
-        let read = match (self.decide(plan, step, item)?, path) {
-            (Ok(true), Some((path, step))) => self.follow(path, step.kind(), item)?,
-            (decided, _) => decided.map(drop),
-        };
-        Ok(if let Err(Undecided::Error(why)) = read { Some(why) } else { None })
+        match (self.decide(plan, step, item)?, path) {
+            (Ok(true), Some((path, step))) => self.follow(path, step.kind(), item),
+            (decided, _) => Ok(decided.map(drop)),
+        }
     }
 
     fn follow(&mut self, path: &Path, kind: StepKind, item: Option<Item>) -> Result<Result<(), Undecided>, Fault> {

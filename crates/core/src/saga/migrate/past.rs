@@ -63,7 +63,7 @@ impl Reader<'_, '_> {
                     step if early.has(step) => Stage::Early { has_failed: marks.failed.has(step) },
                     step if ended.has(step) => Stage::Ended,
                     _ if record.open(at).is_some_and(|open| open.stuck) && !record.is_halted_at(at) => Stage::Stuck,
-                    step => Stage::UnderWay { was_attempted: progress.unanswered.has(step) },
+                    _ => Stage::UnderWay { was_attempted: progress.unanswered.contains(&at) },
                 };
                 let undo = match at.step {
                     step if missed::ended_undos(record.marks(), item, marks).has(step) => PAST,

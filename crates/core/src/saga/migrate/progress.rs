@@ -2,7 +2,7 @@
 
 use crate::fault::Fault;
 use crate::query::SagaPhase;
-use crate::saga::at::Item;
+use crate::saga::at::{At, Item};
 use crate::saga::definition::{SagaStep, StepKind};
 use crate::saga::instance::Instance;
 use crate::saga::marks::Marks;
@@ -23,8 +23,8 @@ pub(super) struct Progress {
     pub may_have_lost_work: bool,
     /// Whether that holds for a saga that is running.
     pub is_restored: bool,
-    /// The outer and inner steps that this cluster has attempted without getting an answer.
-    pub unanswered: Steps,
+    /// The steps, also of items, that this cluster has attempted without getting an answer.
+    pub unanswered: Vec<At>,
     /// The outer and inner steps that may have had an effect.
     pub attempted: Steps,
     /// The items that have begun.
@@ -51,13 +51,16 @@ impl Progress {
         let lost_items = chains.fold(Steps::NONE, |all, chain| all | chain.all);
         let mut attempted = marks.effective() | Steps(record.early).without(marks.failed) | lost | lost_items;
         items.iter().for_each(|(_, marks)| attempted |= marks.effective());
-        let in_doubt = |marks: Marks| marks.unknown.without(marks.undone | marks.given_up);
-        let mut unanswered = items.iter().fold(in_doubt(marks), |all, (_, marks)| all | in_doubt(*marks));
+        let in_doubt = |item, marks: Marks| {
+            marks.unknown.without(marks.undone | marks.given_up).iter().map(move |step| At { step, item })
+        };
+        let of_items = items.iter().flat_map(|(item, marks)| in_doubt(Some(*item), *marks));
+        let mut unanswered = Vec::from_iter(in_doubt(None, marks).chain(of_items));
         for open in record.open.iter().filter(|open| !open.undo) {
             let found = open.message.map(|place| message::look(txn, &place)).transpose()?;
             let was_leased = found.is_some_and(|found| found.was_seen());
             if was_leased {
-                unanswered.insert(open.step);
+                unanswered.push(open.at());
             }
             if was_leased || is_restored {
                 attempted.insert(open.step);
@@ -74,6 +77,16 @@ impl Progress {
     pub(super) fn unsettled(&self, saga: &Instance) -> Steps {
         let outer = saga.graph.all.without(saga.record.marks().done).filter(|_| self.is_restored);
         outer.iter().filter_map(|each| saga.graph.chain(each)).fold(outer, |all, chain| all | chain.all)
+    }
+
+    /// Where this cluster has attempted these inner steps, so that they may have had an effect.
+    pub(super) fn attempted_items(&self, steps: Steps) -> impl Iterator<Item = At> {
+        let effective = move |(item, marks): &(Item, Marks)| {
+            let item = *item;
+            (marks.effective() & steps).iter().map(move |step| At::inner(step, item))
+        };
+        let unanswered = self.unanswered.iter().copied().filter(move |at| at.item.is_some() && steps.has(at.step));
+        self.items.iter().flat_map(effective).chain(unanswered)
     }
 
     /// The inner steps that `select` finds in any item.

@@ -3,6 +3,7 @@
 use super::Versions;
 use super::branches::Branches;
 use super::foresight::reads_otherwise;
+use super::item_sets::ItemSets;
 use super::progress::Progress;
 use super::renumber::Numbers;
 use super::{missed, undos};
@@ -49,6 +50,12 @@ pub(crate) struct MigrationRecord {
     /// The names of the steps, and of other parts of the definition, in which its past differs from a version that it has moved to.
     #[prost(string, repeated, tag = "10")]
     changed_past: Vec<String>,
+    /// What `new_undos` has only for some items.
+    #[prost(message, optional, tag = "11")]
+    new_item_undos: Option<ItemSets>,
+    /// What `attempted_elsewhere` has only for some items.
+    #[prost(message, optional, tag = "12")]
+    items_attempted_elsewhere: Option<ItemSets>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -65,6 +72,11 @@ struct FormerUndo {
 
 fn bit_of(at: At) -> u32 {
     at.item.map_or(0, |item| item.index)
+}
+
+/// Whether a step is among those that count for all items, or among the others.
+fn has(steps: u32, items: Option<&ItemSets>, at: At) -> bool {
+    Steps(steps).has(at.step) || items.is_some_and(|items| items.has(at))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -95,6 +107,8 @@ impl MigrationRecord {
             has_lost_version,
             unconfirmed_undos,
             changed_past,
+            new_item_undos,
+            items_attempted_elsewhere,
         } = self;
         let wanted = wanted.into_iter().filter_map(|WantedStep { step, item }| numbers.at(At { step, item }));
         let former_undos =
@@ -110,6 +124,8 @@ impl MigrationRecord {
             has_lost_version,
             unconfirmed_undos: numbers.set(unconfirmed_undos),
             changed_past,
+            new_item_undos: new_item_undos.map(|items| items.renumbered(numbers)),
+            items_attempted_elsewhere: items_attempted_elsewhere.map(|items| items.renumbered(numbers)),
         }
     }
 
@@ -137,8 +153,8 @@ impl SagaRecord {
     }
 
     /// Whether a step got its undo's queue after it may have run.
-    pub(crate) fn has_new_undo(&self, step: u32) -> bool {
-        self.migration.as_ref().is_some_and(|migration| Steps(migration.new_undos).has(step))
+    pub(crate) fn has_new_undo(&self, at: At) -> bool {
+        self.migration.as_ref().is_some_and(|migration| has(migration.new_undos, migration.new_item_undos.as_ref(), at))
     }
 
     /// Whether the undo of a step is sent only at a retry.
@@ -147,8 +163,10 @@ impl SagaRecord {
     }
 
     /// Whether the worker of a step's present queue cannot vouch for its earlier attempts.
-    pub(super) fn was_attempted_elsewhere(&self, step: u32) -> bool {
-        self.migration.as_ref().is_some_and(|migration| Steps(migration.attempted_elsewhere).has(step))
+    pub(super) fn was_attempted_elsewhere(&self, at: At) -> bool {
+        self.migration.as_ref().is_some_and(|migration| {
+            has(migration.attempted_elsewhere, migration.items_attempted_elsewhere.as_ref(), at)
+        })
     }
 
     /// The names of all in which its past differs from a version that it has moved to.
@@ -188,7 +206,7 @@ impl SagaRecord {
 
     /// What is known of a step for which its worker has reported `effect`.
     pub(crate) fn effect_of_all_attempts(&self, at: At, effect: Effect) -> Effect {
-        let is_shared = self.was_attempted_elsewhere(at.step);
+        let is_shared = self.was_attempted_elsewhere(at);
         if effect == Effect::NoneAtAll && is_shared { Effect::Rejected { was_attempted: true } } else { effect }
     }
 }
@@ -236,9 +254,6 @@ pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progre
     let (oldest_version, is_changed) = (saga.record.oldest_version(), changed(|old, new| old.when != new.when));
     let is_wanted = |at: &&At| is_changed.has(at.step) || saga.record.is_still_wanted(**at);
     let wanted = branches.under_way.iter().filter(is_wanted).map(|at| WantedStep::from(*at)).collect();
-    // The next items of a list have not been attempted anywhere.
-    let unfinished = progress.attempted.without(progress.in_any_item(|marks| marks.done))
-        | branches.under_way.iter().map(|at| at.step).filter(|step| progress.attempted.has(*step)).collect();
 
     let (outer, has_other_undo) = (saga.record.marks(), changed(|old, new| old.undo != new.undo));
     let first_deadline_ms = first_deadline_ms(saga);
@@ -254,9 +269,16 @@ pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progre
     (record.oldest_version, record.first_deadline_ms, record.wanted) = (oldest_version, first_deadline_ms, wanted);
     let more = Vec::from_iter(branches.changed_past.iter().filter(|name| !record.changed_past.contains(name)).cloned());
     record.changed_past.extend(more);
-    add(&mut record.new_undos, has_other_undo & progress.attempted);
     let moved = changed(|old, new| old.queue != new.queue);
-    add(&mut record.attempted_elsewhere, moved & if progress.is_restored { progress.attempted } else { unfinished });
+    for (changed, steps, items) in [
+        (has_other_undo, &mut record.new_undos, &mut record.new_item_undos),
+        (moved, &mut record.attempted_elsewhere, &mut record.items_attempted_elsewhere),
+    ] {
+        // An earlier cluster may have attempted any item.
+        let is_whole = |step| progress.may_have_lost_work || versions.source.graph.each_of(step).is_none();
+        add(steps, (changed & progress.attempted).filter(is_whole));
+        progress.attempted_items(changed).for_each(|at| items.get_or_insert_default().insert(at));
+    }
     for open in saga.record.open.iter_mut().filter(|open| branches.unreadable.contains(&open.at())) {
         // A gained undo lets a condition ask whether its step has failed.
         open.asks_again |= changed(reads_otherwise).has(open.step) || !undos::gained(versions).is_empty();

@@ -69,11 +69,13 @@ fn check_moved(saga: &Instance, versions: &Versions, progress: &Progress) -> Res
     let queues = versions.changed(|old, new| old.queue != new.queue && !new.undo.is_empty());
     let undos = versions.changed(|old, new| old.undo != new.undo && !new.undo.is_empty());
     // Two migrations may change one each.
-    let replaced = queues.filter(|step| undos.has(step) || saga.record.has_new_undo(step))
-        | undos.filter(|step| saga.record.was_attempted_elsewhere(step));
+    let is_replaced = |at: &&At| {
+        (queues.has(at.step) && (undos.has(at.step) || saga.record.has_new_undo(**at)))
+            || (undos.has(at.step) && saga.record.was_attempted_elsewhere(**at))
+    };
     // After a restore, such a saga halts for an operator.
-    if let Some(step) = (replaced & progress.unanswered).iter().find(|_| !progress.is_restored) {
-        let name = &saga.step(step)?.name;
+    if let Some(at) = progress.unanswered.iter().find(is_replaced).filter(|_| !progress.is_restored) {
+        let name = &saga.step(at.step)?.name;
         let text = format!(
             "step {name} was attempted without an answer, and both its queue and its undo change, so no worker of the target could \
              undo that attempt; let its worker answer first, or complete the step by hand"

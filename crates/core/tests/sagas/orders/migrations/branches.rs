@@ -324,6 +324,8 @@ fn an_undo_that_has_ended_belongs_to_the_past() -> Done {
     cancel(&mut world)?;
     do_one(&mut world, VOID)?;
     stays(&mut world, order(VOID, "notes.void"), BranchChanged, "pay")?;
+    let refused = world.dry_run(&request(2, &["o-1"]), false)?.map_err(|refusal| format!("{refusal:?}"))?.remove(0);
+    assert_eq!(Vec::from_iter(refused.missed_undos.iter().map(|undo| undo.sent_to.as_str())), [VOID]);
     moves(&mut world, order("notes.strike", VOID)).map(drop)
 }
 
@@ -399,6 +401,18 @@ fn the_deadline_belongs_to_the_past() -> Done {
     assert_eq!(migrate(&mut world, longer)?.cause, Some(BranchChanged.into()));
     assert_eq!(migrate(&mut world, shorter(order(60_000)))?.outcome(), MigrationOutcome::Migrated);
     Ok(())
+}
+
+#[test]
+fn an_earlier_change_of_the_deadline_keeps_no_compensating_saga_from_its_undo() -> Done {
+    let order = |pay| SagaDefinition { deadline_ms: 86_400_000, ..definition(vec![pay, reserve(), signal("approve")]) };
+    let mut world = paid(order(without_undo(pay())).steps)?;
+    do_one(&mut world, RESERVE)?;
+    assert_eq!(migrate(&mut world, order(without_undo(pay())))?.outcome(), MigrationOutcome::Migrated);
+    cancel(&mut world)?;
+    assert_eq!(migrate(&mut world, order(pay()))?.outcome(), MigrationOutcome::Migrated);
+    do_one(&mut world, RELEASE)?;
+    do_one(&mut world, VOID)
 }
 
 #[test]

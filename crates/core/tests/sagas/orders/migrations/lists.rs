@@ -194,3 +194,46 @@ fn items_whose_rows_would_not_fit_into_an_entry_keep_their_numbers() -> Done {
     moves(&mut world, [order(inner()), vec![plain("mail")]].concat())?;
     Ok(())
 }
+
+#[test]
+fn the_new_worker_vouches_for_each_item_that_no_other_has_had() -> Done {
+    let inner = |queue| vec![optional(step("pick", queue, "")), when("steps.pick.failed", plain("backorder"))];
+    for lines in [2, 40] {
+        let mut world = at_its_list(inner("old"), lines)?;
+        do_one(&mut world, "old")?;
+        moves(&mut world, renumbered(order(inner("new"))))?;
+        for _ in 1..lines {
+            answer(&mut world, "new", &Verdict::NoEffect(failure("OUT_OF_STOCK")))?;
+            do_one(&mut world, "backorder")?;
+        }
+        shows(&world, Running, "", &[("approve", Live)]);
+    }
+    Ok(())
+}
+
+#[test]
+fn an_item_that_was_attempted_only_in_the_new_queue_gets_another_undo() -> Done {
+    let pick = |queue, undo| order(vec![step("pick", queue, undo)]);
+    let mut world = at_its_list(vec![step("pick", "old", "relaese")], 2)?;
+    do_one(&mut world, "old")?;
+    moves(&mut world, pick("new", "relaese"))?;
+    answer(&mut world, "new", &unavailable())?;
+    cancel(&mut world)?;
+    moves_if_allowed(&mut world, pick("new", RELEASE))?;
+    assert_eq!(work_off(&mut world, RELEASE)?.len(), 2);
+    Ok(())
+}
+
+#[test]
+fn an_undo_is_new_only_for_the_items_that_were_attempted_before_the_move() -> Done {
+    let mut world = at_its_list(vec![without_undo(reserve())], 2)?;
+    do_one(&mut world, RESERVE)?;
+    moves(&mut world, renumbered(order(vec![reserve()])))?;
+    answer(&mut world, RESERVE, &unavailable())?;
+    cancel(&mut world)?;
+    let undos = work_off(&mut world, RELEASE)?;
+    let mut found = Vec::from_iter(steps_of(&undos).into_iter().zip(flags(&undos)));
+    found.sort();
+    assert_eq!(found, [("reserve[0]".into(), (true, false)), ("reserve[1]".into(), (false, false))]);
+    Ok(())
+}

@@ -67,6 +67,15 @@ fn a_stuck_step_that_becomes_optional_counts_as_done() -> Done {
 }
 
 #[test]
+fn a_worker_may_use_the_code_of_an_unreadable_condition() -> Done {
+    let mut world = paid(vec![pay(), pivot(), plain("mail"), plain("invoice")])?;
+    answer(&mut world, "mail", &Verdict::Reject(failure("CONDITION")))?;
+    let result = moves(&mut world, vec![pay(), pivot(), optional(plain("mail")), plain("invoice")])?;
+    assert_eq!(result.started_steps, ["invoice"]);
+    Ok(())
+}
+
+#[test]
 fn a_migration_may_end_its_saga() -> Done {
     let mut world = stuck_at_mail()?;
     let result = moves(&mut world, vec![pay(), pivot(), optional(plain("mail"))])?;
