@@ -201,7 +201,7 @@ pub struct SagaMigration {
     pub moved_steps: Vec<String>,
     /// Whether a restore has marked the saga, and it is [halted](super::SagaDetails::halted_by) afterwards.
     pub halted: bool,
-    /// The undos that the target version would have sent, and that the saga will not. For one that has ended or has that version,
+    /// The undos that the target version would have sent, and that the saga will not. For one that does not move,
     /// only a dry run has them.
     pub missed_undos: Vec<MissedUndo>,
     /// How many more of those there are, for which the answer had no room.

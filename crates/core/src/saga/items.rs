@@ -105,10 +105,15 @@ impl EachRecord {
         set_bit(&mut self.to_undo, index);
     }
 
-    /// Gives an item a place again, unless it has one.
-    pub(crate) fn reopen(&mut self, index: u32) {
+    /// An item no longer waits to be undone.
+    pub(crate) fn forget_undo(&mut self, index: u32) {
         let (byte, bit) = bit_of(index);
         self.to_undo.get_mut(byte).into_iter().for_each(|byte| *byte &= !bit);
+    }
+
+    /// Gives an item a place again, unless it has one.
+    pub(crate) fn reopen(&mut self, index: u32) {
+        self.forget_undo(index);
         if !self.open.contains(&index) {
             self.open.push(index);
         }

@@ -275,6 +275,7 @@ impl Move {
         let moved = follow::messages(txn, &mut saga, &versions.source.definition)?;
         follow::reviews(txn, &mut saga, &versions.source.definition)?;
         follow::windows(txn, &mut saga, &versions)?;
+        undos::remove_lost(txn, &mut saga, &versions, &progress)?;
         undos::add(txn, &mut saga, &versions, &progress)?;
         follow::optional_steps(txn, &mut saga, &versions, &branches)?;
         if proves_again {

@@ -24,7 +24,7 @@ const OUTPUT: Bytes = Bytes::from_static(br#"{"yes": true, "no": false}"#);
 const QUEUES: [&str; 2] = ["cards", "invoices"];
 const TOPICS: [&str; 4] = ["", "", "paid", "billed"];
 
-/// The queue and the topic of each step that was carried out.
+/// The queue, or else the kind, and the topic of each step that was carried out.
 type Work = BTreeMap<String, (String, String)>;
 
 #[test]
@@ -93,8 +93,12 @@ impl Run {
             self.migrate()?;
         }
         while self.advance()? {}
-        let is_mixed = |item| self.versions.iter().all(|work| of_item(work, item) != of_item(&self.work, item));
-        let has_other_steps = self.versions.iter().all(|work| !work.keys().eq(self.work.keys()));
+        // A step that only joins others does nothing, in whichever version.
+        let real =
+            |work: &Work| Work::from_iter(work.clone().into_iter().filter(|(_, what)| *what != Default::default()));
+        let (done, versions) = (real(&self.work), Vec::from_iter(self.versions.iter().map(real)));
+        let is_mixed = |item| versions.iter().all(|work| of_item(work, item) != of_item(&done, item));
+        let has_other_steps = versions.iter().all(|work| !work.keys().eq(done.keys()));
         if self.is_completed() && (has_other_steps || (0..2).any(is_mixed)) {
             return Err(format!("it has done {:?}, but its versions do {:?}", self.work, self.versions));
         }
@@ -152,7 +156,11 @@ fn of_item(work: &Work, item: usize) -> Work {
 fn note(work: &mut Work, saga: &Saga) {
     for name in saga.done.difference(&saga.skipped) {
         let step = saga.step(name);
-        work.entry(name.clone()).or_insert_with(|| (step.queue.clone(), step.publish.clone()));
+        let doer = match step.kind() {
+            StepKind::Queue | StepKind::Immediate => step.queue.clone(),
+            kind @ (StepKind::Signal | StepKind::Each | StepKind::Pause | StepKind::PauseUntil) => format!("{kind:?}"),
+        };
+        work.entry(name.clone()).or_insert_with(|| (doer, step.publish.clone()));
     }
 }
 

@@ -21,8 +21,22 @@ pub(crate) enum Reach {
 
 /// Whether a run of `definition` with the input and the outputs of `state` leads to that state. It visits at most `most` states.
 pub(crate) fn reachable(definition: &SagaDefinition, state: &Saga, now: Now, most: usize) -> Reach {
+    let with = |unreadable: &BTreeSet<String>| {
+        search(&with_decided_conditions(definition, state, unreadable), state, now, most)
+    };
+    if !turns_back(state.phase) {
+        return with(&state.unreadable);
+    }
+    // Anything may have turned it round. Its unreadable condition is only tried if nothing else can.
+    match with(&BTreeSet::new()) {
+        Reach::No if !state.unreadable.is_empty() => with(&state.unreadable),
+        reach @ (Reach::Yes | Reach::No | Reach::Undecided) => reach,
+    }
+}
+
+fn search(definition: &SagaDefinition, state: &Saga, now: Now, most: usize) -> Reach {
     let goal = Goal::of(state);
-    let mut first = new_saga(&state.key, &with_decided_conditions(definition, state), state.version, now);
+    let mut first = new_saga(&state.key, definition, state.version, now);
     first.input = state.input.clone();
     first.go_on(now);
     let mut seen = BTreeSet::from([Shape::of(&first)]);
@@ -46,7 +60,7 @@ pub(crate) fn reachable(definition: &SagaDefinition, state: &Saga, now: Now, mos
 
 /// "A condition of a begun step is not evaluated again", so it may have gone either way: here it goes as it did. A saga that is being
 /// undone asks no other step. Each item must have its `index` as a field.
-fn with_decided_conditions(definition: &SagaDefinition, state: &Saga) -> SagaDefinition {
+fn with_decided_conditions(definition: &SagaDefinition, state: &Saga, unreadable: &BTreeSet<String>) -> SagaDefinition {
     let mut decided = definition.clone();
     for step in &mut decided.steps {
         let own = |name: &String| split(name).0 == step.name;
@@ -58,8 +72,7 @@ fn with_decided_conditions(definition: &SagaDefinition, state: &Saga) -> SagaDef
         let otherwise = if step.when.is_empty() || turns_back(state.phase) { "true" } else { &step.when };
         // `and` binds more tightly than `or`, and the first operand that decides ends the evaluation.
         let mut arms = is_for(&carried_out);
-        let unreadable = if turns_back(state.phase) { Vec::new() } else { is_for(&state.unreadable) };
-        arms.extend(unreadable.iter().map(|is_it| format!("{is_it} and input.unreadable")));
+        arms.extend(is_for(unreadable).iter().map(|is_it| format!("{is_it} and input.unreadable")));
         let unskipped = is_for(&state.skipped).into_iter().map(|is_it| format!("not {is_it} and "));
         arms.push(unskipped.collect::<String>() + otherwise);
         step.when = arms.join(" or ");

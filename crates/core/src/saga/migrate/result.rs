@@ -56,7 +56,7 @@ pub struct SagaMigration {
     /// Whether it has moved, and is halted.
     #[prost(bool, tag = "10")]
     pub halted: bool,
-    /// The undos that the target would have sent, and that the saga will not. For one that has ended or has that version,
+    /// The undos that the target would have sent, and that the saga will not. For one that does not move,
     /// only a dry run has them.
     #[prost(message, repeated, tag = "11")]
     pub missed_undos: Vec<MissedUndo>,

@@ -1,4 +1,4 @@
-//! The undos that a saga gains, or that move to another queue.
+//! The undos that a saga gains or loses, or that move to another queue.
 
 use super::Versions;
 use super::progress::Progress;
@@ -10,6 +10,7 @@ use crate::query::{HaltCause, SagaPhase};
 use crate::saga::at::{At, Item};
 use crate::saga::instance::{Instance, add as add_to, remove};
 use crate::saga::marks::Marks;
+use crate::saga::rule;
 use crate::saga::steps::Steps;
 use crate::state::Txn;
 
@@ -124,6 +125,25 @@ pub(super) fn add(
             // It is counted when it has been undone again.
             each.undone = each.undone.saturating_sub((!is_running && !marks.undone.is_empty()).into());
             remove(&mut saga.record.undone, Steps::of(item.each));
+        }
+    }
+    Ok(())
+}
+
+/// Takes the items of a renumbered saga off their lists of undos if they have lost all of theirs. That is possible after the pivot.
+pub(super) fn remove_lost(
+    txn: &Txn<'_>,
+    saga: &mut Instance,
+    versions: &Versions,
+    progress: &Progress,
+) -> Result<(), Fault> {
+    if versions.changed(|old, new| !old.undo.is_empty() && new.undo.is_empty()).is_empty() {
+        return Ok(());
+    }
+    for item in progress.items.iter().filter_map(|(item, _)| versions.numbers.item(*item)) {
+        let position = saga.marks(txn, Some(item))?.position([].into_iter());
+        if saga.graph.chain(item.each).is_some_and(|chain| rule::needs_undo(chain, &position).is_empty()) {
+            saga.record.each_mut(item.each).into_iter().for_each(|each| each.forget_undo(item.index));
         }
     }
     Ok(())

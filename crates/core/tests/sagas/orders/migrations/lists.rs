@@ -203,7 +203,8 @@ fn the_new_worker_vouches_for_each_item_that_no_other_has_had() -> Done {
         do_one(&mut world, "old")?;
         moves(&mut world, renumbered(order(inner("new"))))?;
         for _ in 1..lines {
-            answer(&mut world, "new", &Verdict::NoEffect(failure("OUT_OF_STOCK")))?;
+            let token = receive(&mut world, "new")?;
+            settle(&mut world, &token, Verdict::NoEffect(failure("OUT_OF_STOCK")))?;
             do_one(&mut world, "backorder")?;
         }
         shows(&world, Running, "", &[("approve", Live)]);
@@ -236,4 +237,14 @@ fn an_undo_is_new_only_for_the_items_that_were_attempted_before_the_move() -> Do
     found.sort();
     assert_eq!(found, [("reserve[0]".into(), (true, false)), ("reserve[1]".into(), (false, false))]);
     Ok(())
+}
+
+#[test]
+fn a_done_list_may_lose_its_undos_after_the_pivot() -> Done {
+    let order = |inner| [each("lines", "input.lines", vec![inner]), vec![pivot(), signal("approve")]].concat();
+    let mut world = started(order(reserve()), &input(2))?;
+    work_off(&mut world, RESERVE)?;
+    moves(&mut world, order(without_undo(reserve())))?;
+    complete(&mut world, "approve", done(""))?;
+    end(&world)
 }
