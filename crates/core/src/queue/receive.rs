@@ -418,6 +418,9 @@ fn deliver(txn: &mut Txn<'_>, visit: Visit, command: &Receive, delivered: &mut D
         if let Some(of) = message.saga.filter(|of| of.pivot) {
             message_events::pivot_leased(txn, place, &of)?;
         }
+        if let Some(of) = message.saga.filter(|of| of.migrated) {
+            message_events::migrated_step_leased(txn, place, &of)?;
+        }
         if command.auto_ack {
             let taken = auto_ack(txn, LeasedMessage { place, lease }, message, handle)?;
             delivered.received.taken.push(taken);

@@ -49,6 +49,9 @@ pub(crate) struct StepOfMessage {
     /// Whether it only [checks](crate::saga::proof) that the step is still done.
     #[prost(bool, tag = "6")]
     pub check: bool,
+    /// Whether the saga must hear of each lease, because a migration has changed the step's queue or undo after an attempt.
+    #[prost(bool, tag = "7")]
+    pub migrated: bool,
 }
 
 /// What a message asks of its worker.
@@ -112,10 +115,11 @@ pub(crate) fn record(txn: &Txn<'_>, saga: &Instance, at: At, work: Work) -> Resu
         retry if has_attempts => retry,
         retry => Some(RetryPolicy { max_attempts: Some(0), ..retry.unwrap_or_default() }),
     };
+    let migrated = work == Work::Step && saga.record.notes_workers(at);
     Ok(MessageRecord {
         size,
         retry,
-        saga: Some(StepOfMessage { saga: saga.number, step, undo, pivot: pivot && !undo, item, check }),
+        saga: Some(StepOfMessage { saga: saga.number, step, undo, pivot: pivot && !undo, item, check, migrated }),
         ..MessageRecord::default()
     })
 }
@@ -240,7 +244,7 @@ pub(crate) fn delivery(txn: &Txn<'_>, of: &StepOfMessage, body: &[u8]) -> Result
     let started_at = Some(Timestamp(saga.record.started_ms));
     let input_checksum = input::checksum(txn, &saga, of.item.is_none().then_some(body))?;
     let (repeats_since, repeats_until) = saga.repeats(txn)?.unzip();
-    let new_undo = of.undo && saga.record.has_new_undo(of.at());
+    let new_undo = of.undo && saga.has_new_undo(of.at());
     let step_unknown = new_undo && saga.marks(txn, of.item)?.unknown.has(of.step);
     let message = SagaMessage { step: saga.name(of.at())?, undo: of.undo || of.check, saga: saga.record.key };
     Ok(Some(SagaDelivery {

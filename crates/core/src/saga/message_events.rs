@@ -164,3 +164,10 @@ pub(crate) fn pivot_leased(txn: &mut Txn<'_>, place: Place, of: &StepOfMessage) 
     }
     saga.save(txn)
 }
+
+/// A worker has received the message of a step that a migration has changed after an attempt.
+pub(crate) fn migrated_step_leased(txn: &mut Txn<'_>, place: Place, of: &StepOfMessage) -> Result<(), Fault> {
+    let Some(mut saga) = waiting(txn, place, of)? else { return Ok(()) };
+    saga.note_lease(of.at());
+    saga.save(txn)
+}

@@ -10,7 +10,6 @@ mod deadline;
 mod follow;
 mod foresight;
 mod future;
-mod item_sets;
 pub(crate) mod lost_versions;
 pub(crate) mod mended;
 mod missed;
@@ -23,6 +22,7 @@ pub(crate) mod result;
 pub(crate) mod rows;
 mod stage;
 mod undos;
+mod workers;
 
 use prost::Message as _;
 

@@ -108,7 +108,7 @@ impl Instance {
         if self.record.open(at).is_some_and(|open| open.undo) {
             return self.stick(txn, at, why);
         }
-        let effect = self.record.effect_of_all_attempts(at, effect);
+        let effect = self.effect_of_all_attempts(at, effect);
         let is_unknown = self.settle_effect(txn, at, effect)?;
         let kind = if is_unknown { SagaEventKind::StepUnknown } else { SagaEventKind::StepFailed };
         self.note(txn, kind, Some(at), why);

@@ -170,7 +170,7 @@ pub(crate) fn new_saga(key: &SagaKey, definition: &SagaDefinition, version: u32,
         halted_steps: Default::default(),
         unreadable: Default::default(),
         asked_again: Default::default(),
-        left_a_worker: Default::default(),
+        attempted_in: Default::default(),
     }
 }
 

@@ -99,8 +99,8 @@ pub(crate) struct Saga {
     pub(crate) unreadable: Steps,
     /// Those of them to which a migration has given another condition or path.
     pub(crate) asked_again: Steps,
-    /// A worker of a queue that they no longer name has had them.
-    pub(crate) left_a_worker: Steps,
+    /// The queues whose workers have had a step, from when it has left one of them.
+    pub(crate) attempted_in: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// A step or an undo that is under way.

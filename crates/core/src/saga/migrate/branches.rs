@@ -51,7 +51,8 @@ impl Conflict {
         let only_gains_undos =
             !is_running && future.others.is_empty() && future.steps.without(undos::gained(versions)).is_empty();
         let steps = if only_gains_undos { past.with_effect } else { past.steps };
-        let counts = |name: &&String| !only_gains_undos || *name == START || saga.definition.number_of(name).is_some();
+        let is_effective = |name: &str| saga.definition.number_of(name).is_some_and(|step| past.effective.has(step));
+        let counts = |name: &&String| !only_gains_undos || *name == START || is_effective(name);
         let conflict = Self {
             earlier: saga.record.changed_past().iter().filter(counts).cloned().collect(),
             past: names(

@@ -22,6 +22,8 @@ pub(super) struct PastChanges {
     pub steps: Steps,
     /// Those of them that were skipped, or may have had an effect.
     pub with_effect: Steps,
+    /// All steps that were skipped or may have had an effect, changed or not.
+    pub effective: Steps,
     /// The steps with an edit that applies to the rest of them.
     pub present: Steps,
     /// The steps that have ended early, while their condition reads one that is still to come. Any change of the future may change its answer.
@@ -84,6 +86,7 @@ impl Reader<'_, '_> {
         let mut changes = PastChanges { others: self.past_parts(), ..PastChanges::default() };
         for decision in decisions {
             let step = Steps::of(decision.at.step);
+            changes.effective |= step.filter(|_| !decision.is_void);
             if decision.edits.has(PAST) || self.decides_otherwise(decision)? {
                 changes.steps |= step;
                 changes.with_effect |= step.filter(|_| !decision.is_void);

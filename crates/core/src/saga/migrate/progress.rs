@@ -4,6 +4,7 @@ use crate::fault::Fault;
 use crate::query::SagaPhase;
 use crate::saga::at::{At, Item};
 use crate::saga::definition::{SagaStep, StepKind};
+use crate::saga::graph::Graph;
 use crate::saga::instance::Instance;
 use crate::saga::marks::Marks;
 use crate::saga::message;
@@ -79,14 +80,15 @@ impl Progress {
         outer.iter().filter_map(|each| saga.graph.chain(each)).fold(outer, |all, chain| all | chain.all)
     }
 
-    /// Where this cluster has attempted these inner steps, so that they may have had an effect.
-    pub(super) fn attempted_items(&self, steps: Steps) -> impl Iterator<Item = At> {
+    /// Where these outer and inner steps may have had an effect, as far as this cluster has begun their items.
+    pub(super) fn attempts(&self, steps: Steps, graph: &Graph) -> impl Iterator<Item = At> {
+        let outer = (self.attempted & steps & graph.all).iter().map(At::from);
         let effective = move |(item, marks): &(Item, Marks)| {
             let item = *item;
             (marks.effective() & steps).iter().map(move |step| At::inner(step, item))
         };
         let unanswered = self.unanswered.iter().copied().filter(move |at| at.item.is_some() && steps.has(at.step));
-        self.items.iter().flat_map(effective).chain(unanswered)
+        outer.chain(self.items.iter().flat_map(effective)).chain(unanswered)
     }
 
     /// The inner steps that `select` finds in any item.

@@ -3,9 +3,9 @@
 use super::Versions;
 use super::branches::Branches;
 use super::foresight::reads_otherwise;
-use super::item_sets::ItemSets;
 use super::progress::Progress;
 use super::renumber::Numbers;
+use super::workers::{Worker, Workers};
 use super::{missed, undos};
 use crate::saga::at::{At, Item};
 use crate::saga::definition::SagaStep;
@@ -23,10 +23,10 @@ pub(crate) struct MigrationRecord {
     /// The oldest version that it has had. The queues of events since then keep feeding it.
     #[prost(uint32, tag = "1")]
     oldest_version: u32,
-    /// The steps that got their undo's queue after they may have run. The inbox there may not know them.
+    /// The steps that got their undo's queue after an earlier cluster may have run them. The inbox there may not know them.
     #[prost(uint32, tag = "2")]
     new_undos: u32,
-    /// The steps for whose earlier attempts the worker of their present queue cannot vouch.
+    /// The steps that an earlier cluster may have attempted in another queue than their present one.
     #[prost(uint32, tag = "3")]
     attempted_elsewhere: u32,
     /// The steps that were under way when their condition changed. A restore or a halt makes them start again, but not ask again.
@@ -50,12 +50,9 @@ pub(crate) struct MigrationRecord {
     /// The names of the steps, and of other parts of the definition, in which its past differs from a version that it has moved to.
     #[prost(string, repeated, tag = "10")]
     changed_past: Vec<String>,
-    /// What `new_undos` has only for some items.
+    /// Where steps were attempted, if that is known.
     #[prost(message, optional, tag = "11")]
-    new_item_undos: Option<ItemSets>,
-    /// What `attempted_elsewhere` has only for some items.
-    #[prost(message, optional, tag = "12")]
-    items_attempted_elsewhere: Option<ItemSets>,
+    workers: Option<Workers>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -68,15 +65,6 @@ struct FormerUndo {
     /// A bit for each item. An outer step has the first.
     #[prost(bytes = "vec", tag = "3")]
     items: Vec<u8>,
-}
-
-fn bit_of(at: At) -> u32 {
-    at.item.map_or(0, |item| item.index)
-}
-
-/// Whether a step is among those that count for all items, or among the others.
-fn has(steps: u32, items: Option<&ItemSets>, at: At) -> bool {
-    Steps(steps).has(at.step) || items.is_some_and(|items| items.has(at))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -107,8 +95,7 @@ impl MigrationRecord {
             has_lost_version,
             unconfirmed_undos,
             changed_past,
-            new_item_undos,
-            items_attempted_elsewhere,
+            workers,
         } = self;
         let wanted = wanted.into_iter().filter_map(|WantedStep { step, item }| numbers.at(At { step, item }));
         let former_undos =
@@ -124,13 +111,12 @@ impl MigrationRecord {
             has_lost_version,
             unconfirmed_undos: numbers.set(unconfirmed_undos),
             changed_past,
-            new_item_undos: new_item_undos.map(|items| items.renumbered(numbers)),
-            items_attempted_elsewhere: items_attempted_elsewhere.map(|items| items.renumbered(numbers)),
+            workers: workers.map(|workers| workers.renumbered(numbers)),
         }
     }
 
     fn former_undo(&self, at: At) -> Option<&FormerUndo> {
-        self.former_undos.iter().find(|undo| undo.step == at.step && has_bit(&undo.items, bit_of(at)))
+        self.former_undos.iter().find(|undo| undo.step == at.step && has_bit(&undo.items, at.bit()))
     }
 
     /// Keeps the queue in which an undo has ended, unless an earlier migration has.
@@ -142,7 +128,7 @@ impl MigrationRecord {
         if !self.former_undos.iter().any(is_same) {
             self.former_undos.push(FormerUndo { step: at.step, queue: queue.to_owned(), items: Vec::new() });
         }
-        self.former_undos.iter_mut().filter(|undo| is_same(undo)).for_each(|undo| set_bit(&mut undo.items, bit_of(at)));
+        self.former_undos.iter_mut().filter(|undo| is_same(undo)).for_each(|undo| set_bit(&mut undo.items, at.bit()));
     }
 }
 
@@ -152,21 +138,25 @@ impl SagaRecord {
         self.migration.as_ref().map_or(self.version, |migration| migration.oldest_version.min(self.version))
     }
 
-    /// Whether a step got its undo's queue after it may have run.
-    pub(crate) fn has_new_undo(&self, at: At) -> bool {
-        self.migration.as_ref().is_some_and(|migration| has(migration.new_undos, migration.new_item_undos.as_ref(), at))
+    /// The workers that have had a step. None: only that of its present version, if any.
+    pub(super) fn workers(&self, at: At) -> impl Iterator<Item = &Worker> {
+        self.migration.iter().flat_map(|migration| &migration.workers).flat_map(move |workers| workers.of(at))
+    }
+
+    /// Whether it must hear of each lease of a step.
+    pub(crate) fn notes_workers(&self, at: At) -> bool {
+        self.workers(at).next().is_some()
+    }
+
+    /// Whether an earlier cluster may have run a step in another queue, and whether with another undo.
+    pub(super) fn lost_workers(&self, step: u32) -> (bool, bool) {
+        let Some(migration) = &self.migration else { return (false, false) };
+        (Steps(migration.attempted_elsewhere).has(step), Steps(migration.new_undos).has(step))
     }
 
     /// Whether the undo of a step is sent only at a retry.
     pub(crate) fn has_unconfirmed_undo(&self, step: u32) -> bool {
         self.migration.as_ref().is_some_and(|migration| Steps(migration.unconfirmed_undos).has(step))
-    }
-
-    /// Whether the worker of a step's present queue cannot vouch for its earlier attempts.
-    pub(super) fn was_attempted_elsewhere(&self, at: At) -> bool {
-        self.migration.as_ref().is_some_and(|migration| {
-            has(migration.attempted_elsewhere, migration.items_attempted_elsewhere.as_ref(), at)
-        })
     }
 
     /// The names of all in which its past differs from a version that it has moved to.
@@ -203,11 +193,37 @@ impl SagaRecord {
     pub(crate) fn is_still_wanted(&self, at: At) -> bool {
         self.migration.as_ref().is_some_and(|migration| migration.wanted.contains(&at.into()))
     }
+}
 
-    /// What is known of a step for which its worker has reported `effect`.
+impl Instance {
+    /// Whether a step may have run with another queue than its present one, and whether with another undo.
+    fn has_other_workers(&self, at: At) -> (bool, bool) {
+        let step = self.definition.step(at.step);
+        self.record.workers(at).fold(self.record.lost_workers(at.step), |(queue, undo), worker| {
+            (
+                queue || step.is_some_and(|step| step.queue != worker.queue),
+                undo || step.is_some_and(|step| step.undo != worker.undo),
+            )
+        })
+    }
+
+    /// Whether a step got its undo's queue after it may have run.
+    pub(crate) fn has_new_undo(&self, at: At) -> bool {
+        self.has_other_workers(at).1
+    }
+
+    /// What is known of a step for which its worker has reported `effect`. It cannot vouch for the workers of another queue.
     pub(crate) fn effect_of_all_attempts(&self, at: At, effect: Effect) -> Effect {
-        let is_shared = self.was_attempted_elsewhere(at);
+        let is_shared = self.has_other_workers(at).0;
         if effect == Effect::NoneAtAll && is_shared { Effect::Rejected { was_attempted: true } } else { effect }
+    }
+
+    /// A worker has received a step whose workers are noted.
+    pub(crate) fn note_lease(&mut self, at: At) {
+        let workers = self.record.migration.as_mut().and_then(|migration| migration.workers.as_mut());
+        if let Some((workers, step)) = workers.zip(self.definition.step(at.step)) {
+            workers.note(at, step);
+        }
     }
 }
 
@@ -270,14 +286,12 @@ pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progre
     let more = Vec::from_iter(branches.changed_past.iter().filter(|name| !record.changed_past.contains(name)).cloned());
     record.changed_past.extend(more);
     let moved = changed(|old, new| old.queue != new.queue);
-    for (changed, steps, items) in [
-        (has_other_undo, &mut record.new_undos, &mut record.new_item_undos),
-        (moved, &mut record.attempted_elsewhere, &mut record.items_attempted_elsewhere),
-    ] {
-        // An earlier cluster may have attempted any item.
-        let is_whole = |step| progress.may_have_lost_work || versions.source.graph.each_of(step).is_none();
-        add(steps, (changed & progress.attempted).filter(is_whole));
-        progress.attempted_items(changed).for_each(|at| items.get_or_insert_default().insert(at));
+    let known = record.workers.take().unwrap_or_default();
+    let attempts = progress.attempts(known.steps() | moved | has_other_undo, &versions.source.graph);
+    record.workers = Some(known.kept(attempts, &versions.source.definition)).filter(|kept| !kept.steps().is_empty());
+    if progress.may_have_lost_work {
+        add(&mut record.new_undos, has_other_undo & progress.attempted);
+        add(&mut record.attempted_elsewhere, moved & progress.attempted);
     }
     for open in saga.record.open.iter_mut().filter(|open| branches.unreadable.contains(&open.at())) {
         // A gained undo lets a condition ask whether its step has failed.

@@ -40,7 +40,7 @@ type Doubt = Option<(String, String)>;
 fn moved_work(txn: &mut Txn<'_>, saga: &Instance, versions: &Versions, progress: &Progress) -> Result<Doubt, Fault> {
     let mut found = Vec::new();
     for open in saga.record.open.iter().filter(|open| !saga.record.is_halted_at(open.at())) {
-        if versions.moves(open) && may_be_done(txn, saga, open)? {
+        if versions.moves(open) && !moves_back(saga, versions, progress, open) && may_be_done(txn, saga, open)? {
             found.push((open.at(), open.undo));
         }
     }
@@ -74,6 +74,13 @@ fn other_versions(saga: &Instance, changes: &ChangesSinceRestore) -> Result<Doub
         let doubt = "the lost cluster may have done that work in another version; check your records";
         (first.clone(), format!("the target or a version since the restore changes {all}, and {doubt}"))
     }))
+}
+
+/// Whether a step returns to the only queue in which it was attempted.
+fn moves_back(saga: &Instance, versions: &Versions, progress: &Progress, open: &OpenStep) -> bool {
+    let is_only_queue = |queue: &str| saga.record.workers(open.at()).all(|worker| worker.queue == queue);
+    let is_known = !open.undo && !progress.may_have_lost_work && saga.record.notes_workers(open.at());
+    is_known && versions.in_target(open.step).is_some_and(|(_, new)| is_only_queue(&new.queue))
 }
 
 /// Whether a worker may have done an open step or undo.

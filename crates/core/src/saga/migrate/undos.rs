@@ -67,19 +67,29 @@ pub(super) fn check(saga: &Instance, versions: &Versions, progress: &Progress) -
 
 /// Refuses to move an undo to workers that cannot know what has happened.
 fn check_moved(saga: &Instance, versions: &Versions, progress: &Progress) -> Result<(), Stop> {
-    let queues = versions.changed(|old, new| old.queue != new.queue && !new.undo.is_empty());
-    let undos = versions.changed(|old, new| old.undo != new.undo && !new.undo.is_empty());
-    // Two migrations may change one each.
     let is_replaced = |at: &&At| {
-        (queues.has(at.step) && (undos.has(at.step) || saga.record.has_new_undo(**at)))
-            || (undos.has(at.step) && saga.record.was_attempted_elsewhere(**at))
+        let steps = versions.source.definition.step(at.step).zip(versions.in_target(at.step));
+        let Some((old, (_, new))) = steps.filter(|(_, (_, new))| !new.undo.is_empty()) else { return false };
+        let (moves, moves_undo) = (old.queue != new.queue, old.undo != new.undo);
+        let is_foreign = if saga.record.notes_workers(**at) {
+            saga.record.workers(**at).any(|worker| worker.queue != new.queue && worker.undo != new.undo)
+        } else {
+            moves && moves_undo
+        };
+        let (has_lost_queue, has_lost_undo) = saga.record.lost_workers(at.step);
+        ((moves || moves_undo) && is_foreign) || (moves && has_lost_undo) || (moves_undo && has_lost_queue)
     };
     // After a restore, such a saga halts for an operator.
     if let Some(at) = progress.unanswered.iter().find(is_replaced).filter(|_| !progress.is_restored) {
         let name = &saga.step(at.step)?.name;
+        let advice = if saga.record.open(*at).is_some_and(|open| !open.undo) {
+            "let its worker answer first, or complete the step by hand"
+        } else {
+            "store a version that keeps the queue or the undo of that attempt, and move the saga there"
+        };
         let text = format!(
             "step {name} was attempted without an answer, and both its queue and its undo change, so no worker of the target could \
-             undo that attempt; let its worker answer first, or complete the step by hand"
+             undo that attempt; {advice}"
         );
         return Err(Attempted.at(name, text));
     }

@@ -61,8 +61,10 @@ impl Saga {
     /// What the target changes for a step that has begun.
     fn follow(&mut self, name: &str, was: &SagaStep, now: Now) {
         let is = self.step(name).clone();
-        if is.queue != was.queue && self.may_have_run(name) {
-            self.left_a_worker.insert(name.to_owned());
+        if !self.may_have_run(name) {
+            self.attempted_in.remove(name);
+        } else if is.queue != was.queue {
+            self.attempted_in.entry(name.to_owned()).or_insert_with(|| [was.queue.clone()].into());
         }
         // "Its message moves, with its key, its attempts and whether it was ever leased."
         if let Some(live) = self.live.get_mut(name)

@@ -73,6 +73,10 @@ impl Saga {
             message.lease = Some(lease);
         }
         let is_undo = self.live.get(name).is_some_and(|live| live.undo);
+        let queue = self.step(name).queue.clone();
+        if let Some(queues) = self.attempted_in.get_mut(name).filter(|_| !is_undo) {
+            queues.insert(queue);
+        }
         if self.place(name) == Where::Pivot && !is_undo {
             self.pivot_begins(Some(now.lease + self.review_after()));
         }
@@ -101,7 +105,8 @@ impl Saga {
         let place = self.place(name);
         let is_compensating = self.phase == SagaPhase::Compensating;
         // A worker cannot vouch for what the workers of another queue have done.
-        let how = if how == Unacked::Vouched && self.left_a_worker.contains(name) { Unacked::Rejected } else { how };
+        let is_shared = self.attempted_in.get(name).into_iter().flatten().any(|queue| *queue != self.step(name).queue);
+        let how = if how == Unacked::Vouched && is_shared { Unacked::Rejected } else { how };
         let Some(live) = self.live.get_mut(name) else { return true };
         let (undo, is_last) = (live.undo, live.is_last);
         let Awaits::Worker(message) = &mut live.awaits else { return true };

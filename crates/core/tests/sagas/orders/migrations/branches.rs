@@ -416,6 +416,18 @@ fn an_earlier_change_of_the_deadline_keeps_no_compensating_saga_from_its_undo() 
 }
 
 #[test]
+fn nor_does_an_earlier_change_of_the_step_that_has_failed_without_an_effect() -> Done {
+    let order = |pay, queue| vec![pay, reserve(), step("label", queue, "")];
+    let mut world = paid(order(without_undo(pay()), "label"))?;
+    do_one(&mut world, RESERVE)?;
+    answer(&mut world, "label", &Verdict::NoEffect(failure("NO")))?;
+    moves(&mut world, order(without_undo(pay()), "labels"))?;
+    moves(&mut world, order(pay(), "labels"))?;
+    do_one(&mut world, RELEASE)?;
+    do_one(&mut world, VOID)
+}
+
+#[test]
 fn a_stuck_step_is_not_both_mended_and_passed_over() -> Done {
     let order = |card| vec![pivot(), card, plain("ship")];
     let mut world = started(order(step("card", "crads", "")), ORDER)?;

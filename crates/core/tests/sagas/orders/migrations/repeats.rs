@@ -210,3 +210,40 @@ fn one_refusal_names_all_that_the_flag_would_allow() -> Done {
     assert!(text.starts_with("the undo of pay would go") && text.contains("changes step reserve, and"), "{text}");
     Ok(())
 }
+
+#[test]
+fn a_worker_vouches_for_a_step_that_has_come_back_unless_another_has_had_it() -> Done {
+    let order = |queue| {
+        vec![
+            pay(),
+            optional(step("express", queue, "")),
+            when("steps.express.failed", plain("post")),
+            signal("approve"),
+        ]
+    };
+    for is_attempted_there in [false, true] {
+        let mut world = paid(order("express"))?;
+        answer(&mut world, "express", &Verdict::Release(Release::default()))?;
+        assert_eq!(may_repeat(&mut world, renumbered(order("expres")))?.as_deref(), Some("express"));
+        if is_attempted_there {
+            answer(&mut world, "expres", &Verdict::Release(Release::default()))?;
+        }
+        assert_eq!(may_repeat(&mut world, order("express"))?.is_some(), is_attempted_there);
+        answer(&mut world, "express", &Verdict::NoEffect(failure("FULL")))?;
+        assert_eq!(info(&world)?.phase, if is_attempted_there { Compensating } else { Running });
+    }
+    Ok(())
+}
+
+#[test]
+fn an_undo_that_has_come_back_is_not_new() -> Done {
+    let order = |queue, undo| vec![step("pay", queue, undo), signal("approve")];
+    let mut world = started(order(PAY, VOID), ORDER)?;
+    answer(&mut world, PAY, &unavailable())?;
+    for (queue, undo) in [(PAY, "viod"), (PAY, VOID), ("payments", VOID)] {
+        moves(&mut world, order(queue, undo))?;
+    }
+    cancel(&mut world)?;
+    assert_eq!(flags(&work_off(&mut world, VOID)?), [(false, false)]);
+    Ok(())
+}

@@ -1,0 +1,86 @@
+//! Which workers have had the attempts at a step. Only these can vouch for them, and only the undo of that time is sure to know them.
+//!
+//! A step has entries once a migration has changed its queue or its undo after an attempt. From then on, its leases add theirs.
+
+use super::renumber::Numbers;
+use crate::saga::at::At;
+use crate::saga::definition::{SagaDefinition, SagaStep};
+use crate::saga::items::{has_bit, set_bit};
+use crate::saga::steps::Steps;
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct Workers {
+    #[prost(message, repeated, tag = "1")]
+    entries: Vec<Worker>,
+}
+
+/// The queue and the undo that a step had at an attempt.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct Worker {
+    #[prost(uint32, tag = "1")]
+    step: u32,
+    #[prost(string, tag = "2")]
+    pub queue: String,
+    #[prost(string, tag = "3")]
+    pub undo: String,
+    /// A bit for each item. An outer step has the first.
+    #[prost(bytes = "vec", tag = "4")]
+    items: Vec<u8>,
+}
+
+impl Workers {
+    pub(super) fn of(&self, at: At) -> impl Iterator<Item = &Worker> {
+        self.entries.iter().filter(move |worker| worker.step == at.step && has_bit(&worker.items, at.bit()))
+    }
+
+    /// The steps that have entries.
+    pub(super) fn steps(&self) -> Steps {
+        self.entries.iter().map(|worker| worker.step).collect()
+    }
+
+    /// Notes an attempt at a step as it is defined now.
+    pub(super) fn note(&mut self, at: At, step: &SagaStep) {
+        self.insert(at, &step.queue, &step.undo);
+    }
+
+    fn insert(&mut self, at: At, queue: &str, undo: &str) {
+        let is_same = |worker: &Worker| worker.step == at.step && worker.queue == queue && worker.undo == undo;
+        if !self.entries.iter().any(is_same) {
+            self.entries.push(Worker {
+                step: at.step,
+                queue: queue.to_owned(),
+                undo: undo.to_owned(),
+                items: Vec::new(),
+            });
+        }
+        self.entries
+            .iter_mut()
+            .filter(|worker| is_same(worker))
+            .for_each(|worker| set_bit(&mut worker.items, at.bit()));
+    }
+
+    /// The workers of the steps that are `attempted`, when the saga leaves `source`. It need know no others: they have had no effect.
+    pub(super) fn kept(&self, attempted: impl Iterator<Item = At>, source: &SagaDefinition) -> Self {
+        let mut kept = Self::default();
+        for at in attempted {
+            self.of(at).for_each(|worker| kept.insert(at, &worker.queue, &worker.undo));
+            if let Some(step) = source.step(at.step).filter(|_| self.of(at).next().is_none()) {
+                kept.note(at, step);
+            }
+        }
+        kept
+    }
+
+    /// The same in another version.
+    pub(super) fn renumbered(self, numbers: &Numbers) -> Self {
+        let renumbered = |worker: Worker| Some(Worker { step: numbers.step(worker.step)?, ..worker });
+        Self { entries: self.entries.into_iter().filter_map(renumbered).collect() }
+    }
+}
+
+impl At {
+    /// Its bit in a set of the items of its step. An outer step has the first.
+    pub(super) fn bit(self) -> u32 {
+        self.item.map_or(0, |item| item.index)
+    }
+}
