@@ -293,6 +293,7 @@ impl Deed {
                 reason,
                 allow_repeats,
                 allow_branch_changes,
+                shared_inbox,
                 identity: _,
             }) => {
                 let saga = saga.clone().unwrap_or_default();
@@ -300,6 +301,7 @@ impl Deed {
                     (shadow, " shadow"),
                     (allow_repeats, " allow_repeats"),
                     (allow_branch_changes, " allow_branch_changes"),
+                    (shared_inbox, " shared_inbox"),
                 ];
                 let flags: String = flags.into_iter().filter(|(is_set, _)| **is_set).map(|(_, flag)| flag).collect();
                 let details = format!("version={version}{flags}");

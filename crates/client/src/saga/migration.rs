@@ -52,9 +52,17 @@ impl Migration {
     }
 
     /// Also moves the sagas that would be refused as [`MayRepeat`](MigrationCause::MayRepeat). The new queue's worker does their work
-    /// again, unless it shares an inbox with the old one.
+    /// again, and its `no_effect` ends a step as unknown, which can cancel the saga. If the workers share an inbox, use
+    /// [`shared_inbox`](Self::shared_inbox) instead.
     pub fn allow_repeats(mut self) -> Self {
         self.request.allow_repeats = true;
+        self
+    }
+
+    /// Says that the workers of each queue that the target replaces share an inbox with those of the new one. Attempted steps and undos
+    /// then move as if their queue were only renamed. It has no effect on a saga that a lost cluster may have run further.
+    pub fn shared_inbox(mut self) -> Self {
+        self.request.shared_inbox = true;
         self
     }
 
@@ -302,7 +310,7 @@ pub enum MigrationCause {
     TooLarge,
     /// A worker holds a message that would have to move. Try again when the worker has answered.
     Leased,
-    /// A step was attempted without an answer, and both its queue and its undo change.
+    /// An open step was attempted without an answer, and both its queue and its undo change.
     Attempted,
     /// A step or an undo has another queue, and a worker of the old one may have done it: see [`Migration::allow_repeats`].
     MayRepeat,

@@ -110,7 +110,7 @@ async fn refusals_are_grouped_by_cause_and_are_no_success() {
 
     held.release().await.expect("released");
     let (_, question) = site.get(ALL).await;
-    says(&question, &["1 saga <span class=\"chip bad\">may_repeat", "Allow repeats"]);
+    says(&question, &["1 saga <span class=\"chip bad\">may_repeat", "Allow repeats", "The inbox is shared"]);
     assert!(!question.contains("Migrate to version"), "none would move unasked");
     let (_, question) = site.post(ALL, &filled(&question), ORIGIN).await;
     says(&question, &["This includes work that", "<strong>1 saga</strong> would move", "--allow-repeats"]);

@@ -32,6 +32,7 @@ use self::progress::Progress;
 use self::renumber::Numbers;
 use self::result::{MigrationOutcome, Refusal, SagaMigration, SagasMigrated, Stop};
 use self::rows::Rows;
+use self::workers::Workers;
 use crate::fault::{Error, Fault};
 use crate::limits;
 use crate::query::{SagaEventKind, SagaPhase};
@@ -76,6 +77,9 @@ pub struct MigrateSaga {
     /// Whether the target may differ both in what the saga has done and in what it has yet to do.
     #[prost(bool, tag = "8")]
     pub allow_branch_changes: bool,
+    /// Whether the workers of each queue that the target replaces share an inbox with those of the new one.
+    #[prost(bool, tag = "9")]
+    pub shared_inbox: bool,
 }
 
 /// Carries out a `MigrateSaga`.
@@ -221,6 +225,7 @@ struct Move {
     progress: Progress,
     branches: Branches,
     rows: Rows,
+    workers: Workers,
     /// The steps for which it halts, because an earlier cluster may have run them in another way.
     to_confirm: Vec<String>,
 }
@@ -242,27 +247,32 @@ impl Move {
         let rows = Rows::of(txn, saga, &versions.numbers)?;
         // After the refusals that last, and before those that the answer of a worker can lift.
         follow::check_leases(txn, saga, &versions)?;
-        undos::check(saga, &versions, &progress)?;
+        // The operator cannot speak for the workers of an earlier cluster.
+        let is_shared = command.shared_inbox && !progress.may_have_lost_work;
+        let workers = Workers::after_move(saga, &versions, &progress, is_shared);
+        let unreachable = undos::unreachable_attempts(saga, &versions, &progress, &workers)?;
+        undos::check(saga, &versions, &progress, &unreachable)?;
         if !command.allow_repeats {
-            repeats::check(txn, saga, &versions, &progress, &changes)?;
+            let attempts = repeats::Attempts { workers: &workers, is_shared, unreachable: &unreachable };
+            repeats::check(txn, saga, &versions, &progress, &changes, &attempts)?;
         }
         // Last, so that it hides no other refusal that an operator can overrule.
         if !command.allow_branch_changes {
             branches.check(saga)?;
         }
         let to_confirm = if saga.can_still_prove() { changes.steps } else { Vec::new() };
-        Ok(Self { versions, progress, branches, rows, to_confirm })
+        Ok(Self { versions, progress, branches, rows, workers, to_confirm })
     }
 
     fn carry_out(self, txn: &mut Txn<'_>, mut saga: Instance, command: &MigrateSaga) -> Result<SagaMigration, Fault> {
-        let Self { versions, progress, branches, rows, to_confirm } = self;
+        let Self { versions, progress, branches, rows, workers, to_confirm } = self;
         let proves_again = saga.can_still_prove()
             && (!saga.record.checks().is_empty() || !undos::changed_checks(&saga, &versions, &progress).is_empty());
         let text = timeline_text(saga.record.version, branches.has_conflict(), command);
         txn.header.last_migration = txn.at.index;
         saga.withdraw_checks(txn)?;
         follow::close_halted(txn, &mut saga, &progress)?;
-        record::update(&mut saga, &versions, &progress, &branches);
+        record::update(&mut saga, &versions, &progress, &branches, workers);
         definitions::move_saga(txn, &saga.record, command.version)?;
         rows.write(txn, &mut saga);
         renumber::run(txn, &mut saga, &versions.numbers)?;

@@ -91,6 +91,9 @@ impl World {
                 let versions = self.definitions.iter().find(|versions| versions[0].name == before.key.definition);
                 let target = versions.and_then(|all| all.get(command.version as usize - 1)).ok_or("no such version")?;
                 self.sagas[index] = before.moved_to(target, command.version, self.now)?;
+                if command.shared_inbox {
+                    self.sagas[index].shares_inboxes_with(&before);
+                }
                 self.ledger.migrated(&before.key, target)?;
                 check_lists(&before, &self.sagas[index], result)?;
                 self.hear_resent(&before, index)?;

@@ -8,8 +8,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
 use ticketrail_core::command::{
-    Ack, CancelSaga, Command, CompleteStep, Failure, Receive, Release, Retry, RetryStep, SagaDefinition, SagaStep,
-    SagaVerb, StartSaga, StepKind, StepResult, UseFormat, Verdict,
+    Ack, CancelSaga, Command, CompleteStep, Failure, MigrateSaga, Receive, Release, Retry, RetryStep, SagaDefinition,
+    SagaStep, SagaVerb, StartSaga, StepKind, StepResult, UseFormat, Verdict,
 };
 use ticketrail_core::query::SagaPhase;
 use ticketrail_core::reply::{MigrationOutcome, SagaMigration};
@@ -114,6 +114,7 @@ fn migrate(
     tally: &mut Tally,
 ) -> Done {
     let command = request(world.store(target.clone())?, &["o-1"]);
+    let command = MigrateSaga { shared_inbox: command.version == 3, ..command };
     let (before, now) = (world.sagas[0].clone(), world.now);
     for name in &before.undone {
         undone_in.entry(name.clone()).or_insert_with(|| before.step(name).undo.clone());

@@ -127,6 +127,19 @@ fn an_undo_that_the_old_worker_may_have_done_moves_only_if_repeats_are_allowed()
 }
 
 #[test]
+fn an_attempted_step_moves_if_the_inbox_is_shared() {
+    let server = Server::start(&[]);
+    apply(&server, &format!("{{name: pay, queue: pay}}, {SHIP}"));
+    start(&server, "o-1");
+    settle(&server, "pay", "nack");
+    apply(&server, &format!("{{name: pay, queue: shop.pay}}, {SHIP}"));
+    let refused = migrate(&server, "--to 2 --all --reason renamed").ends(5).says("--shared-inbox");
+    assert!(refused.stdout.contains("may_repeat"), "{}", refused.stdout);
+    migrate(&server, "--to 2 --all --shared-inbox --reason renamed").ends(0);
+    assert_eq!(settle(&server, "shop.pay", "ack")["saga"]["id"], "o-1");
+}
+
+#[test]
 fn a_saga_whose_past_and_future_both_change_moves_only_if_that_is_allowed() {
     let server = Server::start(&[]);
     apply(&server, &format!("{PAY}, {SHIP}"));

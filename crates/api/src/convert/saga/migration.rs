@@ -25,6 +25,7 @@ pub(crate) fn command(wire: v1::MigrateSagaRequest, identity: String) -> Result<
         allow_repeats,
         announce,
         allow_branch_changes,
+        shared_inbox,
     } = wire;
     let saga = SagaName { namespace: field::namespace(namespace)?, name: field::queue_name("definition", definition)? };
     if version == 0 {
@@ -54,6 +55,7 @@ pub(crate) fn command(wire: v1::MigrateSagaRequest, identity: String) -> Result<
         identity,
         allow_repeats,
         allow_branch_changes,
+        shared_inbox,
     })
 }
 

@@ -8,15 +8,16 @@ use ticketrail_client::saga::{Migration, MigrationCause};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Risk {
     Repeats,
+    SharedInbox,
     BranchChanges,
 }
 
 impl Risk {
-    pub(super) const ALL: [Self; 2] = [Self::Repeats, Self::BranchChanges];
+    pub(super) const ALL: [Self; 3] = [Self::SharedInbox, Self::Repeats, Self::BranchChanges];
 
     pub(super) fn cause(self) -> MigrationCause {
         match self {
-            Self::Repeats => MigrationCause::MayRepeat,
+            Self::Repeats | Self::SharedInbox => MigrationCause::MayRepeat,
             Self::BranchChanges => MigrationCause::BranchChanged,
         }
     }
@@ -24,6 +25,7 @@ impl Risk {
     pub(super) fn allow(self, migration: Migration) -> Migration {
         match self {
             Self::Repeats => migration.allow_repeats(),
+            Self::SharedInbox => migration.shared_inbox(),
             Self::BranchChanges => migration.allow_branch_changes(),
         }
     }
@@ -32,6 +34,7 @@ impl Risk {
     pub(super) fn option(self) -> &'static str {
         match self {
             Self::Repeats => "--allow-repeats",
+            Self::SharedInbox => "--shared-inbox",
             Self::BranchChanges => "--allow-branch-changes",
         }
     }
@@ -39,6 +42,7 @@ impl Risk {
     pub(super) fn button(self) -> &'static str {
         match self {
             Self::Repeats => "Allow repeats",
+            Self::SharedInbox => "The inbox is shared",
             Self::BranchChanges => "Allow branch changes",
         }
     }
@@ -49,7 +53,12 @@ impl Risk {
             Self::Repeats => (
                 "First find out whether the work that could repeat is already done.",
                 "This includes work that a worker of an old queue may have done.",
-                "The new queue's worker does that work again, unless it shares an inbox with the old one.",
+                "The new queue's worker does that work again. Its no_effect ends a step as unknown, which can cancel the saga.",
+            ),
+            Self::SharedInbox => (
+                "Do the workers of each old queue share an inbox with those of the new one?",
+                "This assumes that the workers of the old and the new queues share an inbox.",
+                "If they do not, work may be done twice, or never be undone.",
             ),
             Self::BranchChanges => (
                 "First check that all differences between the versions, and any changes of earlier migrations, are unrelated.",

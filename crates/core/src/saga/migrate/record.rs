@@ -5,7 +5,7 @@ use super::branches::Branches;
 use super::foresight::reads_otherwise;
 use super::progress::Progress;
 use super::renumber::Numbers;
-use super::workers::{Worker, Workers};
+use super::workers::Workers;
 use super::{missed, undos};
 use crate::saga::at::{At, Item};
 use crate::saga::definition::SagaStep;
@@ -138,14 +138,13 @@ impl SagaRecord {
         self.migration.as_ref().map_or(self.version, |migration| migration.oldest_version.min(self.version))
     }
 
-    /// The workers that have had a step. None: only that of its present version, if any.
-    pub(super) fn workers(&self, at: At) -> impl Iterator<Item = &Worker> {
-        self.migration.iter().flat_map(|migration| &migration.workers).flat_map(move |workers| workers.of(at))
+    pub(super) fn workers(&self) -> Option<&Workers> {
+        self.migration.as_ref()?.workers.as_ref()
     }
 
     /// Whether it must hear of each lease of a step.
     pub(crate) fn notes_workers(&self, at: At) -> bool {
-        self.workers(at).next().is_some()
+        self.workers().is_some_and(|workers| workers.has(at))
     }
 
     /// Whether an earlier cluster may have run a step in another queue, and whether with another undo.
@@ -199,12 +198,15 @@ impl Instance {
     /// Whether a step may have run with another queue than its present one, and whether with another undo.
     fn has_other_workers(&self, at: At) -> (bool, bool) {
         let step = self.definition.step(at.step);
-        self.record.workers(at).fold(self.record.lost_workers(at.step), |(queue, undo), worker| {
-            (
-                queue || step.is_some_and(|step| step.queue != worker.queue),
-                undo || step.is_some_and(|step| step.undo != worker.undo),
-            )
-        })
+        self.record.workers().into_iter().flat_map(|workers| workers.of(at)).fold(
+            self.record.lost_workers(at.step),
+            |(queue, undo), worker| {
+                (
+                    queue || step.is_some_and(|step| step.queue != worker.queue),
+                    undo || step.is_some_and(|step| step.undo != worker.undo),
+                )
+            },
+        )
     }
 
     /// Whether a step got its undo's queue after it may have run.
@@ -265,7 +267,13 @@ pub(super) fn begin(saga: &mut Instance, to_confirm: &[String], new_undos: Steps
 }
 
 /// Notes what the saga must remember of the version that it is about to leave.
-pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progress, branches: &Branches) {
+pub(super) fn update(
+    saga: &mut Instance,
+    versions: &Versions,
+    progress: &Progress,
+    branches: &Branches,
+    workers: Workers,
+) {
     let changed = |differs: fn(&SagaStep, &SagaStep) -> bool| versions.changed(differs);
     let (oldest_version, is_changed) = (saga.record.oldest_version(), changed(|old, new| old.when != new.when));
     let is_wanted = |at: &&At| is_changed.has(at.step) || saga.record.is_still_wanted(**at);
@@ -285,13 +293,10 @@ pub(super) fn update(saga: &mut Instance, versions: &Versions, progress: &Progre
     (record.oldest_version, record.first_deadline_ms, record.wanted) = (oldest_version, first_deadline_ms, wanted);
     let more = Vec::from_iter(branches.changed_past.iter().filter(|name| !record.changed_past.contains(name)).cloned());
     record.changed_past.extend(more);
-    let moved = changed(|old, new| old.queue != new.queue);
-    let known = record.workers.take().unwrap_or_default();
-    let attempts = progress.attempts(known.steps() | moved | has_other_undo, &versions.source.graph);
-    record.workers = Some(known.kept(attempts, &versions.source.definition)).filter(|kept| !kept.steps().is_empty());
+    record.workers = Some(workers).filter(|workers| !workers.steps().is_empty());
     if progress.may_have_lost_work {
         add(&mut record.new_undos, has_other_undo & progress.attempted);
-        add(&mut record.attempted_elsewhere, moved & progress.attempted);
+        add(&mut record.attempted_elsewhere, changed(|old, new| old.queue != new.queue) & progress.attempted);
     }
     for open in saga.record.open.iter_mut().filter(|open| branches.unreadable.contains(&open.at())) {
         // A gained undo lets a condition ask whether its step has failed.

@@ -4,6 +4,8 @@ use super::lost_versions::ChangesSinceRestore;
 use super::progress::Progress;
 use super::result::MigrationCause::MayRepeat;
 use super::result::Stop;
+use super::undos::Unreachable;
+use super::workers::Workers;
 use super::{Versions, record};
 use crate::fault::Fault;
 use crate::query::SagaPhase;
@@ -16,6 +18,15 @@ use crate::state::Txn;
 /// How many steps and undos a refusal names.
 const NAMED: usize = 8;
 
+/// What is known of a saga's attempts.
+pub(super) struct Attempts<'a> {
+    /// As they count once it has moved.
+    pub workers: &'a Workers,
+    /// Whether the workers of the old and the new queues share an inbox.
+    pub is_shared: bool,
+    pub unreachable: &'a [Unreachable],
+}
+
 /// Refuses a saga that may repeat work. One flag allows it all, so the refusal names it all.
 pub(super) fn check(
     txn: &mut Txn<'_>,
@@ -23,31 +34,44 @@ pub(super) fn check(
     versions: &Versions,
     progress: &Progress,
     changes: &ChangesSinceRestore,
+    attempts: &Attempts<'_>,
 ) -> Result<(), Stop> {
-    let moved = moved_work(txn, saga, versions, progress)?;
-    let (step, text) = match (moved, other_versions(saga, changes)?) {
-        (Some((step, moved)), Some((_, other))) => (step, format!("{moved}; also, {other}")),
-        (Some(only), None) | (None, Some(only)) => only,
-        (None, None) => return Ok(()),
-    };
-    Err(MayRepeat.at(&step, format!("{text}, and then allow repeats")))
+    let unreachable = attempts
+        .unreachable
+        .iter()
+        .map(|attempt| (attempt.step.clone(), format!("{}; undo it by hand if it has had an effect", attempt.text)));
+    let doubts = moved_work(txn, saga, versions, progress, attempts)?.into_iter().chain(other_versions(saga, changes)?);
+    let (steps, texts): (Vec<_>, Vec<_>) = doubts.chain(unreachable).unzip();
+    match steps.first() {
+        Some(step) => Err(MayRepeat.at(step, format!("{}, and then allow repeats", texts.join("; also, ")))),
+        None => Ok(()),
+    }
 }
 
 /// The name of the first step, and what is in doubt.
 type Doubt = Option<(String, String)>;
 
 /// The steps and undos that may be done, and that the saga would send to a new queue, now or at a retry.
-fn moved_work(txn: &mut Txn<'_>, saga: &Instance, versions: &Versions, progress: &Progress) -> Result<Doubt, Fault> {
+fn moved_work(
+    txn: &mut Txn<'_>,
+    saga: &Instance,
+    versions: &Versions,
+    progress: &Progress,
+    attempts: &Attempts<'_>,
+) -> Result<Doubt, Fault> {
     let mut found = Vec::new();
     for open in saga.record.open.iter().filter(|open| !saga.record.is_halted_at(open.at())) {
-        if versions.moves(open) && !moves_back(saga, versions, progress, open) && may_be_done(txn, saga, open)? {
+        if versions.moves(open) && !keeps_inbox(versions, progress, attempts, open) && may_be_done(txn, saga, open)? {
             found.push((open.at(), open.undo));
         }
     }
     let doubt = if found.is_empty() {
         "that work may have been done before the restore, by a worker or by hand; check your records"
+    } else if found.iter().all(|(_, undo)| *undo) {
+        "a worker of the old queue may have done that work; unless the inbox is shared, complete by hand what it has done"
     } else {
-        "a worker of the old queue may have done that work; complete by hand what it has done"
+        "a worker of the old queue may have done that work, so even `no_effect` from the new one would end a step as unknown, which \
+         can cancel the saga or make it stuck; unless the inbox is shared, complete by hand what the old one has done"
     };
     // A gained undo counts: the earlier cluster may have ended the saga without it, and someone may have made up for that.
     let new_undos = versions.changed(|old, new| old.undo != new.undo && !new.undo.is_empty());
@@ -76,11 +100,13 @@ fn other_versions(saga: &Instance, changes: &ChangesSinceRestore) -> Result<Doub
     }))
 }
 
-/// Whether a step returns to the only queue in which it was attempted.
-fn moves_back(saga: &Instance, versions: &Versions, progress: &Progress, open: &OpenStep) -> bool {
-    let is_only_queue = |queue: &str| saga.record.workers(open.at()).all(|worker| worker.queue == queue);
-    let is_known = !open.undo && !progress.may_have_lost_work && saga.record.notes_workers(open.at());
-    is_known && versions.in_target(open.step).is_some_and(|(_, new)| is_only_queue(&new.queue))
+/// Whether the worker of the new queue knows all attempts at an open step or undo.
+fn keeps_inbox(versions: &Versions, progress: &Progress, attempts: &Attempts<'_>, open: &OpenStep) -> bool {
+    if open.undo {
+        return attempts.is_shared;
+    }
+    let is_only_queue = |queue: &str| attempts.workers.of(open.at()).all(|worker| worker.queue == queue);
+    !progress.may_have_lost_work && versions.in_target(open.step).is_some_and(|(_, new)| is_only_queue(&new.queue))
 }
 
 /// Whether a worker may have done an open step or undo.

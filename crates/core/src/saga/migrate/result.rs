@@ -140,7 +140,7 @@ pub enum MigrationCause {
     TooLarge = 12,
     /// A worker holds a message that would have to move.
     Leased = 13,
-    /// A step has had no answer, and both its queue and its undo change.
+    /// An open step has had no answer, and both its queue and its undo change.
     Attempted = 14,
     /// The target's pauses last beyond the saga's deadline.
     PastDeadline = 15,

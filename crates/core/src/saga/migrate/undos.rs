@@ -4,6 +4,7 @@ use super::Versions;
 use super::progress::Progress;
 use super::result::MigrationCause::{Attempted, Restored, TooLarge};
 use super::result::Stop;
+use super::workers::Workers;
 use crate::fault::Fault;
 use crate::limits;
 use crate::query::{HaltCause, SagaPhase};
@@ -25,9 +26,17 @@ pub(super) fn in_doubt(marks: Marks) -> Steps {
 }
 
 /// Refuses a saga that could not send a gained undo correctly.
-pub(super) fn check(saga: &Instance, versions: &Versions, progress: &Progress) -> Result<(), Stop> {
+pub(super) fn check(
+    saga: &Instance,
+    versions: &Versions,
+    progress: &Progress,
+    unreachable: &[Unreachable],
+) -> Result<(), Stop> {
     let (gained, marks, phase) = (gained(versions), saga.record.marks(), saga.phase()?);
-    check_moved(saga, versions, progress)?;
+    // One that has ended gets no answer any more, so an operator may overrule that.
+    if let Some(Unreachable { step, text, .. }) = unreachable.iter().find(|attempt| attempt.is_open) {
+        return Err(Attempted.at(step, format!("{text}; let its worker answer first, or complete the step by hand")));
+    }
     if let Some(proof) = &saga.record.proof {
         let doubtful = if phase == SagaPhase::Compensating || saga.record.halt_cause() == Some(HaltCause::Undone) {
             // It has taken the steps that it did not reach for unknown, but only those that had an undo.
@@ -65,35 +74,46 @@ pub(super) fn check(saga: &Instance, versions: &Versions, progress: &Progress) -
     Ok(())
 }
 
-/// Refuses to move an undo to workers that cannot know what has happened.
-fn check_moved(saga: &Instance, versions: &Versions, progress: &Progress) -> Result<(), Stop> {
-    let is_replaced = |at: &&At| {
-        let steps = versions.source.definition.step(at.step).zip(versions.in_target(at.step));
-        let Some((old, (_, new))) = steps.filter(|(_, (_, new))| !new.undo.is_empty()) else { return false };
-        let (moves, moves_undo) = (old.queue != new.queue, old.undo != new.undo);
-        let is_foreign = if saga.record.notes_workers(**at) {
-            saga.record.workers(**at).any(|worker| worker.queue != new.queue && worker.undo != new.undo)
-        } else {
-            moves && moves_undo
-        };
-        let (has_lost_queue, has_lost_undo) = saga.record.lost_workers(at.step);
-        ((moves || moves_undo) && is_foreign) || (moves && has_lost_undo) || (moves_undo && has_lost_queue)
-    };
+/// An attempt without an answer that no worker of the target may know of, so that none could undo it.
+pub(super) struct Unreachable {
+    pub step: String,
+    pub text: String,
+    /// Whether the step may yet end in another way.
+    pub is_open: bool,
+}
+
+/// One such attempt for each step, and one for each that is still open.
+pub(super) fn unreachable_attempts(
+    saga: &Instance,
+    versions: &Versions,
+    progress: &Progress,
+    workers: &Workers,
+) -> Result<Vec<Unreachable>, Fault> {
+    let mut found: Vec<Unreachable> = Vec::new();
     // After a restore, such a saga halts for an operator.
-    if let Some(at) = progress.unanswered.iter().find(is_replaced).filter(|_| !progress.is_restored) {
-        let name = &saga.step(at.step)?.name;
-        let advice = if saga.record.open(*at).is_some_and(|open| !open.undo) {
-            "let its worker answer first, or complete the step by hand"
-        } else {
-            "store a version that keeps the queue or the undo of that attempt, and move the saga there"
+    for at in progress.unanswered.iter().copied().filter(|_| !progress.is_restored) {
+        let steps = saga.definition.step(at.step).zip(versions.in_target(at.step));
+        let Some((old, (_, new))) = steps.filter(|(_, (_, new))| !new.undo.is_empty()) else { continue };
+        let (moves, moves_undo) = (old.queue != new.queue, old.undo != new.undo);
+        let is_open = saga.record.open(at).is_some_and(|open| !open.undo);
+        if !(moves || moves_undo) || found.iter().any(|known| known.step == old.name && known.is_open == is_open) {
+            continue;
+        }
+        let (has_lost_queue, has_lost_undo) = saga.record.lost_workers(at.step);
+        let place = match workers.of(at).find(|worker| worker.queue != new.queue && worker.undo != new.undo) {
+            Some(worker) if worker.undo.is_empty() => format!("in {} with no undo", worker.queue),
+            Some(worker) => format!("in {} with the undo {}", worker.queue, worker.undo),
+            None if (moves && has_lost_undo) || (moves_undo && has_lost_queue) => "in another version".to_owned(),
+            None => continue,
         };
         let text = format!(
-            "step {name} was attempted without an answer, and both its queue and its undo change, so no worker of the target could \
-             undo that attempt; {advice}"
+            "step {} was attempted {place} and got no answer, and the target has another queue and another undo, whose worker may \
+             not know of that attempt",
+            saga.name(at)?
         );
-        return Err(Attempted.at(name, text));
+        found.push(Unreachable { step: old.name.clone(), text, is_open });
     }
-    Ok(())
+    Ok(found)
 }
 
 /// The steps whose check the target would have sent to another queue, or that only one version checks.

@@ -2,9 +2,12 @@
 //!
 //! A step has entries once a migration has changed its queue or its undo after an attempt. From then on, its leases add theirs.
 
+use super::Versions;
+use super::progress::Progress;
 use super::renumber::Numbers;
 use crate::saga::at::At;
-use crate::saga::definition::{SagaDefinition, SagaStep};
+use crate::saga::definition::SagaStep;
+use crate::saga::instance::Instance;
 use crate::saga::items::{has_bit, set_bit};
 use crate::saga::steps::Steps;
 
@@ -33,6 +36,10 @@ impl Workers {
         self.entries.iter().filter(move |worker| worker.step == at.step && has_bit(&worker.items, at.bit()))
     }
 
+    pub(super) fn has(&self, at: At) -> bool {
+        self.of(at).next().is_some()
+    }
+
     /// The steps that have entries.
     pub(super) fn steps(&self) -> Steps {
         self.entries.iter().map(|worker| worker.step).collect()
@@ -59,13 +66,20 @@ impl Workers {
             .for_each(|worker| set_bit(&mut worker.items, at.bit()));
     }
 
-    /// The workers of the steps that are `attempted`, when the saga leaves `source`. It need know no others: they have had no effect.
-    pub(super) fn kept(&self, attempted: impl Iterator<Item = At>, source: &SagaDefinition) -> Self {
+    /// What a saga must know once it has moved. It forgets the attempts that have had no effect. If the inbox `is_shared`, those in a
+    /// queue that the target replaces count as the new queue's.
+    pub(super) fn after_move(saga: &Instance, versions: &Versions, progress: &Progress, is_shared: bool) -> Self {
+        let none = Self::default();
+        let known = saga.record.workers().unwrap_or(&none);
+        let changed = versions.changed(|old, new| old.queue != new.queue || old.undo != new.undo);
         let mut kept = Self::default();
-        for at in attempted {
-            self.of(at).for_each(|worker| kept.insert(at, &worker.queue, &worker.undo));
-            if let Some(step) = source.step(at.step).filter(|_| self.of(at).next().is_none()) {
-                kept.note(at, step);
+        for at in progress.attempts(known.steps() | changed, &saga.graph) {
+            let Some((old, (_, new))) = saga.definition.step(at.step).zip(versions.in_target(at.step)) else {
+                continue;
+            };
+            let first = Some((&old.queue, &old.undo)).filter(|_| !known.has(at));
+            for (queue, undo) in known.of(at).map(|worker| (&worker.queue, &worker.undo)).chain(first) {
+                kept.insert(at, if is_shared && *queue == old.queue { &new.queue } else { queue }, undo);
             }
         }
         kept

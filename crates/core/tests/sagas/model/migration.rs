@@ -58,6 +58,16 @@ impl Saga {
         Ok(saga)
     }
 
+    /// "Attempts in the old queue then count as the new queue's."
+    pub(crate) fn shares_inboxes_with(&mut self, before: &Saga) {
+        for (name, mut queues) in std::mem::take(&mut self.attempted_in) {
+            if queues.remove(&before.step(&name).queue) {
+                queues.insert(self.step(&name).queue.clone());
+            }
+            self.attempted_in.insert(name, queues);
+        }
+    }
+
     /// What the target changes for a step that has begun.
     fn follow(&mut self, name: &str, was: &SagaStep, now: Now) {
         let is = self.step(name).clone();

@@ -38,9 +38,13 @@ pub(super) struct Migrate {
     #[arg(long)]
     dry_run: bool,
     /// Also move sagas with a step or an undo that changes its queue, although a worker of the old queue may have done it. The new
-    /// worker does it again, unless the two share an inbox
+    /// worker does it again, and its `no_effect` ends a step as unknown, which can cancel the saga
     #[arg(long)]
     allow_repeats: bool,
+    /// The workers of each replaced queue share an inbox with those of the new one, as when a queue is only renamed. Attempted steps
+    /// and undos then need no --allow-repeats, except after a restore. If that is untrue, an attempt may never be undone
+    #[arg(long)]
+    shared_inbox: bool,
     /// Also move sagas for which the target changes both what they have done and what they have yet to do. If the differences
     /// are related, a saga may take both of two branches or neither, or send the wrong undo
     #[arg(long)]
@@ -146,7 +150,8 @@ impl Migrate {
         }
         if card.has_refused(MigrationCause::MayRepeat) {
             output::say(
-                "`may_repeat`: find out which of that work is done, then move the ids that you have checked with --allow-repeats",
+                "`may_repeat`: find out which of that work is done, then move the ids that you have checked with --allow-repeats; \
+                 if the workers of the old and the new queues share an inbox, use --shared-inbox instead",
             );
         }
         if card.has_refused(MigrationCause::BranchChanged) {

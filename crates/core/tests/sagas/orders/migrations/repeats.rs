@@ -247,3 +247,58 @@ fn an_undo_that_has_come_back_is_not_new() -> Done {
     assert_eq!(flags(&work_off(&mut world, VOID)?), [(false, false)]);
     Ok(())
 }
+
+/// Tries to move `o-1` with nothing but the word that the inbox is shared.
+fn with_shared_inbox(world: &mut World, steps: Vec<SagaStep>) -> Result<MigrationOutcome, String> {
+    let command = request(world.store(definition(steps))?, &["o-1"]);
+    Ok(results(world, &MigrateSaga { allow_repeats: false, shared_inbox: true, ..command })?.remove(0).outcome())
+}
+
+#[test]
+fn with_a_shared_inbox_the_new_worker_vouches_for_the_attempts_of_the_old_one() -> Done {
+    let order = |queue, undo| {
+        vec![pay(), optional(step("gift", queue, undo)), when("steps.gift.failed", plain("card")), signal("approve")]
+    };
+    for (old_undo, new_undo) in [("", ""), ("gift.void", "gifts.void")] {
+        let mut world = paid(order("gift", old_undo))?;
+        answer(&mut world, "gift", &Verdict::Release(Release::default()))?;
+        assert_eq!(with_shared_inbox(&mut world, renumbered(order("gifts", new_undo)))?, MigrationOutcome::Migrated);
+        answer(&mut world, "gifts", &Verdict::NoEffect(failure("NO")))?;
+        do_one(&mut world, "card")?;
+    }
+
+    let mut world = cancelled()?;
+    answer(&mut world, VOID, &unavailable())?;
+    assert_eq!(with_shared_inbox(&mut world, refunding())?, MigrationOutcome::Migrated);
+    do_one(&mut world, "refunds")
+}
+
+#[test]
+fn a_shared_inbox_covers_neither_an_earlier_queue_nor_a_lost_cluster() -> Done {
+    let order = |queue| vec![pay(), pivot(), step("pack", queue, "")];
+    let mut world = paid(order("first"))?;
+    answer(&mut world, "first", &unavailable())?;
+    let mut restored = World { is_modelled: false, ..world.clone() };
+    moves(&mut world, order("second"))?;
+    assert_eq!(with_shared_inbox(&mut world, order("third"))?, MigrationOutcome::Refused);
+    restored.restore(0)?;
+    assert_eq!(with_shared_inbox(&mut restored, order("second"))?, MigrationOutcome::Refused);
+    Ok(())
+}
+
+#[test]
+fn an_operator_can_mend_the_undo_of_a_step_that_has_ended_in_doubt_in_two_queues() -> Done {
+    let order = |queue, undo| vec![step("pay", queue, undo), signal("approve")];
+    let mut world = started(order(PAY, "refnud"), ORDER)?;
+    answer(&mut world, PAY, &unavailable())?;
+    moves(&mut world, order("cards", "refnud"))?;
+    answer(&mut world, "cards", &unavailable())?;
+    cancel(&mut world)?;
+    let command = request(world.store(definition(order("cards", "refund")))?, &["o-1"]);
+    let refused = results(&mut world, &MigrateSaga { allow_repeats: false, ..command.clone() })?.remove(0);
+    assert_eq!(refused.cause, Some(MigrationCause::MayRepeat.into()));
+    assert!(refused.text.contains("pay was attempted in payment.hold with the undo refnud"), "{refused:?}");
+    assert_eq!(results(&mut world, &command)?.remove(0).outcome(), MigrationOutcome::Migrated);
+    assert_eq!(flags(&work_off(&mut world, "refund")?), [(true, true)]);
+    Ok(())
+}

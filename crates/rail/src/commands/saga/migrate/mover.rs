@@ -171,6 +171,7 @@ impl<'a> Mover<'a> {
         let migration = Migration::new(definition, *to).reason(reason.as_deref().unwrap_or_default());
         let migration = if shadow { migration.shadow() } else { migration };
         let migration = if self.args.allow_repeats { migration.allow_repeats() } else { migration };
+        let migration = if self.args.shared_inbox { migration.shared_inbox() } else { migration };
         let migration = if self.args.allow_branch_changes { migration.allow_branch_changes() } else { migration };
         let migration = if *dry_run { migration.dry_run() } else { migration };
         let admin = self.client.admin();
