@@ -59,7 +59,7 @@ impl Migration {
         self
     }
 
-    /// Says that the workers of each queue that the target replaces share an inbox with those of the new one. Attempted steps and undos
+    /// Says that the old and the new workers of each changed step, and of its undo, share an inbox. Attempted steps and undos
     /// then move as if their queue were only renamed. It has no effect on a saga that a lost cluster may have run further.
     pub fn shared_inbox(mut self) -> Self {
         self.request.shared_inbox = true;

@@ -228,7 +228,7 @@ impl Migrating {
         html! {
             @if self.carried.allowed.contains(&risk) {
                 div.notice.warn { (risk.warning(true)) }
-            } @else if self.carried.walk.tally.has_refused(risk.cause()) {
+            } @else if risk.causes().into_iter().any(|cause| self.carried.walk.tally.has_refused(cause)) {
                 form.notice.warn method="post" action=(self.url()) {
                     (risk.warning(false))
                     input type="hidden" name="carried" value=(link::packed(&with_risk));

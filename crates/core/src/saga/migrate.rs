@@ -77,7 +77,7 @@ pub struct MigrateSaga {
     /// Whether the target may differ both in what the saga has done and in what it has yet to do.
     #[prost(bool, tag = "8")]
     pub allow_branch_changes: bool,
-    /// Whether the workers of each queue that the target replaces share an inbox with those of the new one.
+    /// Whether the old and the new workers of each changed step, and of its undo, share an inbox.
     #[prost(bool, tag = "9")]
     pub shared_inbox: bool,
 }

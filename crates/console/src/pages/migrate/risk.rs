@@ -15,10 +15,12 @@ pub(super) enum Risk {
 impl Risk {
     pub(super) const ALL: [Self; 3] = [Self::SharedInbox, Self::Repeats, Self::BranchChanges];
 
-    pub(super) fn cause(self) -> MigrationCause {
+    /// The refusals that it can lift.
+    pub(super) fn causes(self) -> Vec<MigrationCause> {
         match self {
-            Self::Repeats | Self::SharedInbox => MigrationCause::MayRepeat,
-            Self::BranchChanges => MigrationCause::BranchChanged,
+            Self::Repeats => vec![MigrationCause::MayRepeat],
+            Self::SharedInbox => vec![MigrationCause::MayRepeat, MigrationCause::Attempted],
+            Self::BranchChanges => vec![MigrationCause::BranchChanged],
         }
     }
 
@@ -56,7 +58,7 @@ impl Risk {
                 "The new queue's worker does that work again. Its no_effect ends a step as unknown, which can cancel the saga.",
             ),
             Self::SharedInbox => (
-                "Do the workers of each old queue share an inbox with those of the new one?",
+                "Do the old and the new workers of each changed step, and of its undo, share an inbox?",
                 "This assumes that the workers of the old and the new queues share an inbox.",
                 "If they do not, work may be done twice, or never be undone.",
             ),

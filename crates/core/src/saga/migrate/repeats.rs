@@ -18,6 +18,9 @@ use crate::state::Txn;
 /// How many steps and undos a refusal names.
 const NAMED: usize = 8;
 
+const UNREACHABLE: &str = "that undo is sent all the same, in doubt, so if you undo the attempt by hand, first record that with \
+                           `rail saga complete --undo`; unless the inbox is shared, make sure that the undo can handle the doubt";
+
 /// What is known of a saga's attempts.
 pub(super) struct Attempts<'a> {
     /// As they count once it has moved.
@@ -36,10 +39,8 @@ pub(super) fn check(
     changes: &ChangesSinceRestore,
     attempts: &Attempts<'_>,
 ) -> Result<(), Stop> {
-    let unreachable = attempts
-        .unreachable
-        .iter()
-        .map(|attempt| (attempt.step.clone(), format!("{}; undo it by hand if it has had an effect", attempt.text)));
+    let unreachable =
+        attempts.unreachable.iter().map(|attempt| (attempt.step.clone(), format!("{}; {UNREACHABLE}", attempt.text)));
     let doubts = moved_work(txn, saga, versions, progress, attempts)?.into_iter().chain(other_versions(saga, changes)?);
     let (steps, texts): (Vec<_>, Vec<_>) = doubts.chain(unreachable).unzip();
     match steps.first() {
@@ -67,6 +68,9 @@ fn moved_work(
     }
     let doubt = if found.is_empty() {
         "that work may have been done before the restore, by a worker or by hand; check your records"
+    } else if progress.may_have_lost_work {
+        "a worker of the old queue may have done that work, and after a restore a shared inbox does not count, so even `no_effect` \
+         from the new one would end a step as unknown; complete by hand what the old one has done"
     } else if found.iter().all(|(_, undo)| *undo) {
         "a worker of the old queue may have done that work; unless the inbox is shared, complete by hand what it has done"
     } else {

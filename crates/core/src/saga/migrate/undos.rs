@@ -35,7 +35,10 @@ pub(super) fn check(
     let (gained, marks, phase) = (gained(versions), saga.record.marks(), saga.phase()?);
     // One that has ended gets no answer any more, so an operator may overrule that.
     if let Some(Unreachable { step, text, .. }) = unreachable.iter().find(|attempt| attempt.is_open) {
-        return Err(Attempted.at(step, format!("{text}; let its worker answer first, or complete the step by hand")));
+        return Err(Attempted.at(
+            step,
+            format!("{text}; unless the inbox is shared, let its worker answer first, or complete the step by hand"),
+        ));
     }
     if let Some(proof) = &saga.record.proof {
         let doubtful = if phase == SagaPhase::Compensating || saga.record.halt_cause() == Some(HaltCause::Undone) {

@@ -2,6 +2,8 @@
 //!
 //! A step has entries once a migration has changed its queue or its undo after an attempt. From then on, its leases add theirs.
 
+use std::collections::BTreeSet;
+
 use super::Versions;
 use super::progress::Progress;
 use super::renumber::Numbers;
@@ -67,19 +69,23 @@ impl Workers {
     }
 
     /// What a saga must know once it has moved. It forgets the attempts that have had no effect. If the inbox `is_shared`, those in a
-    /// queue that the target replaces count as the new queue's.
+    /// queue that the target replaces count as the new queue's, and the new undo knows those without an answer if the old one did.
     pub(super) fn after_move(saga: &Instance, versions: &Versions, progress: &Progress, is_shared: bool) -> Self {
         let none = Self::default();
         let known = saga.record.workers().unwrap_or(&none);
         let changed = versions.changed(|old, new| old.queue != new.queue || old.undo != new.undo);
-        let mut kept = Self::default();
+        let (mut kept, unanswered) =
+            (Self::default(), BTreeSet::from_iter(progress.unanswered.iter().filter(|_| is_shared)));
         for at in progress.attempts(known.steps() | changed, &saga.graph) {
             let Some((old, (_, new))) = saga.definition.step(at.step).zip(versions.in_target(at.step)) else {
                 continue;
             };
             let first = Some((&old.queue, &old.undo)).filter(|_| !known.has(at));
             for (queue, undo) in known.of(at).map(|worker| (&worker.queue, &worker.undo)).chain(first) {
-                kept.insert(at, if is_shared && *queue == old.queue { &new.queue } else { queue }, undo);
+                let queue = if is_shared && *queue == old.queue { &new.queue } else { queue };
+                // The new undo of a done step runs with or without a record, so nothing is gained by trusting that.
+                let is_renamed = unanswered.contains(&at) && *undo == old.undo && !undo.is_empty();
+                kept.insert(at, queue, if is_renamed { &new.undo } else { undo });
             }
         }
         kept

@@ -41,8 +41,8 @@ pub(super) struct Migrate {
     /// worker does it again, and its `no_effect` ends a step as unknown, which can cancel the saga
     #[arg(long)]
     allow_repeats: bool,
-    /// The workers of each replaced queue share an inbox with those of the new one, as when a queue is only renamed. Attempted steps
-    /// and undos then need no --allow-repeats, except after a restore. If that is untrue, an attempt may never be undone
+    /// The old and the new workers of each changed step and of its undo share an inbox, as when queues are only renamed. Attempted
+    /// steps and undos then need no --allow-repeats, except after a restore. If that is untrue, an attempt may never be undone
     #[arg(long)]
     shared_inbox: bool,
     /// Also move sagas for which the target changes both what they have done and what they have yet to do. If the differences
@@ -150,9 +150,13 @@ impl Migrate {
         }
         if card.has_refused(MigrationCause::MayRepeat) {
             output::say(
-                "`may_repeat`: find out which of that work is done, then move the ids that you have checked with --allow-repeats; \
-                 if the workers of the old and the new queues share an inbox, use --shared-inbox instead",
+                "`may_repeat`: find out which of that work is done, then move the ids that you have checked with --allow-repeats",
             );
+        }
+        if !self.shared_inbox
+            && [MigrationCause::MayRepeat, MigrationCause::Attempted].into_iter().any(|cause| card.has_refused(cause))
+        {
+            output::say("if the workers of the old and the new queues share an inbox, say so with --shared-inbox");
         }
         if card.has_refused(MigrationCause::BranchChanged) {
             output::say(

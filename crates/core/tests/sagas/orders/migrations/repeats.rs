@@ -302,3 +302,18 @@ fn an_operator_can_mend_the_undo_of_a_step_that_has_ended_in_doubt_in_two_queues
     assert_eq!(flags(&work_off(&mut world, "refund")?), [(true, true)]);
     Ok(())
 }
+
+#[test]
+fn with_a_shared_inbox_a_moved_undo_knows_the_attempts_without_an_answer() -> Done {
+    let order = |queue, undo, pay| vec![pay, step("gift", queue, undo), signal("approve")];
+    for (old_undo, expected) in [("gift.void", (false, false)), ("", (true, true))] {
+        let mut world = paid(order("gift", old_undo, pay()))?;
+        answer(&mut world, "gift", &unavailable())?;
+        let target = order("gifts", "gifts.void", undone_in("refunds", pay()));
+        assert_eq!(with_shared_inbox(&mut world, target)?, MigrationOutcome::Migrated);
+        cancel(&mut world)?;
+        assert_eq!(flags(&work_off(&mut world, "gifts.void")?), [expected]);
+        assert_eq!(flags(&work_off(&mut world, "refunds")?), [(true, false)]);
+    }
+    Ok(())
+}
