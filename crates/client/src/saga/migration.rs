@@ -11,10 +11,10 @@ use crate::call::Attempt;
 use crate::format::MIGRATIONS_FORMAT;
 use crate::{Admin, Client, Error};
 
-/// The pause after each request. It is several times as long as a request, so that few calls of other clients meet one.
-const PAUSE: Duration = Duration::from_millis(15);
-/// The ids in one request that is no dry run. The server would take about 50, but other clients wait for the whole log entry.
-const IDS_TO_MOVE: usize = 16;
+/// The pause after each request. It is longer than a request, so that few calls of other clients meet one.
+const PAUSE: Duration = Duration::from_millis(8);
+/// The ids in one request that is no dry run. The server would take about 20, but other clients wait for the whole log entry.
+const IDS_TO_MOVE: usize = 6;
 
 /// Where [`Admin::migrate_sagas`] moves sagas to, and how.
 ///

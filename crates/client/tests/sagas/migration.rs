@@ -32,8 +32,8 @@ async fn ids_go_out_in_batches_that_continue_after_short_answers() {
     assert!(results.iter().all(|result| result.outcome == MigrationOutcome::Migrated && result.cause.is_none()));
 
     let sent = server.desk(|desk| std::mem::take(&mut desk.migrated));
-    assert_eq!(sent.len(), 15);
-    for (request, batch) in sent.iter().zip(ids.chunks(16)) {
+    assert_eq!(sent.len(), 39);
+    for (request, batch) in sent.iter().zip(ids.chunks(6)) {
         let expected = v1::MigrateSagaRequest {
             request_id: request.request_id.clone(),
             namespace: "shop".into(),
