@@ -101,9 +101,10 @@ impl Instance {
 
     /// The earliest and the latest start of a lost saga that this one may repeat. `None`: nothing can have been lost.
     pub(crate) fn repeats(&self, txn: &Txn<'_>) -> Result<Option<(Timestamp, Timestamp)>, Fault> {
-        let retention_ms = self.definition.retention_ms.unwrap_or(limits::SAGA_RETENTION_DEFAULT_MS);
+        // A migration must not change the answer: all steps of a saga use the same records of an inbox.
+        let retention_ms = self.first_retention_ms();
         // Retention counts from a saga's end.
-        let life_ms = self.definition.deadline_ms.saturating_add(retention_ms);
+        let life_ms = self.first_deadline_ms().saturating_add(retention_ms);
         let lost_since = self.record.restored.map_or(txn.header.lost_since_ms, |restored| restored.lost_since_ms);
         // The earlier cluster would have taken a start at `sent` for a duplicate of a saga that started since then. A lost saga
         // may have run until its deadline.

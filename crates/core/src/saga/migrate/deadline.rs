@@ -1,7 +1,6 @@
 //! Whether the target would keep a saga waiting beyond its deadline, which a migration does not move.
 
 use super::foresight::Reader;
-use super::record;
 use super::result::MigrationCause::PastDeadline;
 use super::result::Stop;
 use crate::condition::{Read, TimeSyntax};
@@ -20,7 +19,7 @@ impl Reader<'_, '_> {
         }
         // Its author has made room for the new waits, whatever their length, but this saga lacks that room.
         let (source, target_ms) = (&versions.source, versions.target.definition.deadline_ms);
-        let is_longer = target_ms > record::first_deadline_ms(self.saga)
+        let is_longer = target_ms > self.saga.first_deadline_ms()
             && self.saga.record.started_ms.saturating_add(target_ms) > deadline_ms;
         let was_covered = |step: &u32| !source.graph.after_pivot().has(source.graph.each_of(*step).unwrap_or(*step));
         let is_new = |new: &SagaStep| {

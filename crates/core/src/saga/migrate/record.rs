@@ -7,6 +7,7 @@ use super::progress::Progress;
 use super::renumber::Numbers;
 use super::workers::Workers;
 use super::{missed, undos};
+use crate::limits;
 use crate::saga::at::{At, Item};
 use crate::saga::definition::SagaStep;
 use crate::saga::instance::{Instance, SagaRecord, add};
@@ -53,6 +54,9 @@ pub(crate) struct MigrationRecord {
     /// Where steps were attempted, if that is known.
     #[prost(message, optional, tag = "11")]
     workers: Option<Workers>,
+    /// The retention of the version that it started with.
+    #[prost(uint64, optional, tag = "12")]
+    first_retention_ms: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -96,6 +100,7 @@ impl MigrationRecord {
             unconfirmed_undos,
             changed_past,
             workers,
+            first_retention_ms,
         } = self;
         let wanted = wanted.into_iter().filter_map(|WantedStep { step, item }| numbers.at(At { step, item }));
         let former_undos =
@@ -112,6 +117,7 @@ impl MigrationRecord {
             unconfirmed_undos: numbers.set(unconfirmed_undos),
             changed_past,
             workers: workers.map(|workers| workers.renumbered(numbers)),
+            first_retention_ms,
         }
     }
 
@@ -195,6 +201,17 @@ impl SagaRecord {
 }
 
 impl Instance {
+    /// The deadline of the version that it started with, as a duration.
+    pub(crate) fn first_deadline_ms(&self) -> u64 {
+        self.record.migration.as_ref().map_or(self.definition.deadline_ms, |migration| migration.first_deadline_ms)
+    }
+
+    /// The retention of that version.
+    pub(crate) fn first_retention_ms(&self) -> u64 {
+        let kept = self.record.migration.as_ref().and_then(|migration| migration.first_retention_ms);
+        kept.or(self.definition.retention_ms).unwrap_or(limits::SAGA_RETENTION_DEFAULT_MS)
+    }
+
     /// Whether a step may have run with another queue than its present one, and whether with another undo.
     fn has_other_workers(&self, at: At) -> (bool, bool) {
         let step = self.definition.step(at.step);
@@ -227,11 +244,6 @@ impl Instance {
             workers.note(at, step);
         }
     }
-}
-
-/// The deadline of the version that a saga started with, as a duration.
-pub(super) fn first_deadline_ms(saga: &Instance) -> u64 {
-    saga.record.migration.as_ref().map_or(saga.definition.deadline_ms, |migration| migration.first_deadline_ms)
 }
 
 /// Adds names of changed steps, as far as the text of a halt needs them.
@@ -280,7 +292,7 @@ pub(super) fn update(
     let wanted = branches.under_way.iter().filter(is_wanted).map(|at| WantedStep::from(*at)).collect();
 
     let (outer, has_other_undo) = (saga.record.marks(), changed(|old, new| old.undo != new.undo));
-    let first_deadline_ms = first_deadline_ms(saga);
+    let (first_deadline_ms, first_retention_ms) = (saga.first_deadline_ms(), saga.first_retention_ms());
     let record = saga.record.migration.get_or_insert_default();
     for (item, marks) in
         [(None, outer)].into_iter().chain(progress.items.iter().map(|(item, marks)| (Some(*item), *marks)))
@@ -291,6 +303,7 @@ pub(super) fn update(
         }
     }
     (record.oldest_version, record.first_deadline_ms, record.wanted) = (oldest_version, first_deadline_ms, wanted);
+    record.first_retention_ms = Some(first_retention_ms);
     let more = Vec::from_iter(branches.changed_past.iter().filter(|name| !record.changed_past.contains(name)).cloned());
     record.changed_past.extend(more);
     record.workers = Some(workers).filter(|workers| !workers.steps().is_empty());

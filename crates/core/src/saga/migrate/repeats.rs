@@ -18,8 +18,8 @@ use crate::state::Txn;
 /// How many steps and undos a refusal names.
 const NAMED: usize = 8;
 
-const UNREACHABLE: &str = "that undo is sent all the same, in doubt, so if you undo the attempt by hand, first record that with \
-                           `rail saga complete --undo`; unless the inbox is shared, make sure that the undo can handle the doubt";
+const UNREACHABLE: &str = "that undo is sent all the same, in doubt; to undo the attempt by hand instead, pause the undo's queue, \
+                           and use `rail saga complete --undo` after the move; unless the inbox is shared, decide on one of these";
 
 /// What is known of a saga's attempts.
 pub(super) struct Attempts<'a> {
