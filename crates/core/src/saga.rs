@@ -45,6 +45,7 @@ pub(crate) mod parts;
 pub(crate) mod preview;
 mod proof;
 pub(crate) mod put;
+mod repeat_window;
 pub(crate) mod repeated_starts;
 mod resent_signals;
 pub(crate) mod retry;

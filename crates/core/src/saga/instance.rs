@@ -25,6 +25,7 @@ use crate::saga::marks::ChangedItem;
 use crate::saga::migrate::record::MigrationRecord;
 use crate::saga::parts::Part;
 use crate::saga::proof::ProofRecord;
+use crate::saga::repeat_window::RaisedLifetime;
 use crate::saga::rule::Position;
 use crate::saga::steps::Steps;
 use crate::saga::timeline::EventRecord;
@@ -151,6 +152,9 @@ pub(crate) struct SagaRecord {
     /// Present if it has been [migrated](crate::saga::migrate).
     #[prost(message, optional, boxed, tag = "39")]
     pub migration: Option<Box<MigrationRecord>>,
+    /// Its definition's recent raise of the retention or the deadline, when it started.
+    #[prost(message, optional, tag = "40")]
+    pub raised: Option<RaisedLifetime>,
 }
 
 /// A step that is live or stuck.

@@ -9,7 +9,6 @@
 
 use crate::fault::{Error, Fault};
 use crate::feature::Feature;
-use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::query::{HaltCause, SagaPhase};
 use crate::rejection::{Rejection, SagaStepRef, StepObstacle};
@@ -23,7 +22,6 @@ use crate::saga::start::{self, StartSaga};
 use crate::saga::timeline::Why;
 use crate::saga::{clock, give_up};
 use crate::state::Txn;
-use crate::time::Timestamp;
 
 /// The code of the steps at which a halted saga is stuck.
 const RESTORED: &str = "RESTORED";
@@ -97,39 +95,6 @@ impl Instance {
         let full_deadline_ms = own_ms.max(self.definition.deadline_ms);
         let lost_since_ms = txn.header.lost_since_ms;
         self.record.restored.get_or_insert(RestoredRecord { full_deadline_ms, halt: None, lost_since_ms });
-    }
-
-    /// The earliest and the latest start of a lost saga that this one may repeat. `None`: nothing can have been lost.
-    pub(crate) fn repeats(&self, txn: &Txn<'_>) -> Result<Option<(Timestamp, Timestamp)>, Fault> {
-        // A migration must not change the answer: all steps of a saga use the same records of an inbox.
-        let retention_ms = self.first_retention_ms();
-        // Retention counts from a saga's end.
-        let life_ms = self.first_deadline_ms().saturating_add(retention_ms);
-        let lost_since = self.record.restored.map_or(txn.header.lost_since_ms, |restored| restored.lost_since_ms);
-        // The earlier cluster would have taken a start at `sent` for a duplicate of a saga that started since then. A lost saga
-        // may have run until its deadline.
-        let known_at = |sent: u64| {
-            let retained = sent.saturating_sub(retention_ms);
-            if lost_since == 0 { retained } else { retained.min(lost_since.max(sent.saturating_sub(life_ms))) }
-        };
-        let started = self.record.started_ms;
-        // A saga from the backup does not repeat a later one that has had its id since.
-        let until = started.saturating_add(limits::RESTORE_CLOCK_SKEW_MS);
-        let headers = self.record.restored.map(|_| message::headers(txn, self.number, &self.record)).transpose()?;
-        let Some(headers) = headers.filter(|headers| headers.contains_key(RESENT_HEADER)) else {
-            let (since, lost_until) = (known_at(started), txn.header.restored_ms.max(txn.header.doubt_until_ms));
-            // A saga that this cluster has started and forgotten is not lost.
-            let until = if lost_until > started.saturating_sub(retention_ms) { until } else { lost_until };
-            return Ok((lost_until > since).then_some((Timestamp(since), Timestamp(until))));
-        };
-        // The outage may have lasted longer than the retention.
-        let since = match headers.get(FIRST_SENT_HEADER).and_then(|ms| ms.parse::<u64>().ok()) {
-            Some(sent) => known_at(sent).min(sent.saturating_sub(limits::RESTORE_CLOCK_SKEW_MS)),
-            // Without that time, it repeats any saga that the restored state still knew, or has lost.
-            None => lost_since.saturating_sub(life_ms),
-        };
-        // A client may take the epoch itself for no time.
-        Ok(Some((Timestamp(since.min(known_at(started)).max(1)), Timestamp(until))))
     }
 
     /// Whether it compensates only on proof: it is marked and running, and its pivot has not begun.

@@ -42,10 +42,13 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &PutSaga) -> Result<Answered, Erro
     check::definition(definition)?;
     let (namespace, name) = (&command.namespace, &definition.name);
     let (mut record, events_before) = match definitions::find(txn, namespace, name)? {
-        Some(record) => {
+        Some(mut record) => {
             let newest = definitions::version(txn, record.number, record.newest)?;
             if newest.as_ref() == Some(definition) {
                 return Ok(Answered::SagaStored(SagaStored { version: record.newest, unchanged: true }));
+            }
+            if let Some(newest) = &newest {
+                record.note_raise(txn, newest, definition);
             }
             (record, newest.and_then(|newest| newest.events))
         }

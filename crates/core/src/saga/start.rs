@@ -290,6 +290,7 @@ pub(crate) fn create(
         phase: SagaPhase::Running.into(),
         phase_since_ms: now,
         started_ms: now,
+        raised: known.recent_raise(txn, &plan.definition),
         ..SagaRecord::default()
     };
     Ok(Instance::new(number, record, plan))
