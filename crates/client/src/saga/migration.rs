@@ -13,8 +13,6 @@ use crate::{Admin, Client, Error};
 
 /// The pause after each request. It is longer than a request, so that few calls of other clients meet one.
 const PAUSE: Duration = Duration::from_millis(8);
-/// The ids in one request that is no dry run. The server would take about 20, but other clients wait for the whole log entry.
-const IDS_TO_MOVE: usize = 6;
 
 /// Where [`Admin::migrate_sagas`] moves sagas to, and how.
 ///
@@ -33,6 +31,8 @@ pub struct Migration {
 impl Migration {
     /// The most ids in one request. [`Admin::migrate_sagas`] splits more.
     pub const BATCH: usize = 100;
+    /// The same unless it is a dry run. The server would take about 20, but other clients wait for the whole log entry.
+    pub const MOVE_BATCH: usize = 6;
 
     /// A move to this version of a definition, from 1. It may be an older version that is still stored.
     pub fn new(definition: impl Into<String>, version: u32) -> Self {
@@ -171,7 +171,7 @@ impl Admin {
         let ids: Vec<String> = ids.into_iter().map(Into::into).collect();
         self.client().require_format(MIGRATIONS_FORMAT, "a migration of sagas").await?;
         let mut results = Vec::with_capacity(ids.len());
-        let size = if migration.request.dry_run { Migration::BATCH } else { IDS_TO_MOVE };
+        let size = if migration.request.dry_run { Migration::BATCH } else { Migration::MOVE_BATCH };
         while results.len() < ids.len() {
             let batch = &ids[results.len()..ids.len().min(results.len() + size)];
             results.extend(migration.send(self.client(), batch).await?.into_iter().map(SagaMigration::from_wire));

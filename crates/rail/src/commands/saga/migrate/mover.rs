@@ -74,7 +74,7 @@ impl<'a> Mover<'a> {
 
     async fn send_named(&mut self) -> Result<(), Error> {
         let Migrate { definition, to, ids, shadow, dry_run, .. } = self.args;
-        if ids.len() > Migration::BATCH && !dry_run {
+        if ids.len() > Migration::MOVE_BATCH && !dry_run {
             // A malformed id is refused before the batches ahead of it have moved.
             self.client.admin().migrate_sagas(&Migration::new(definition, *to).dry_run(), ids).await?;
         }
@@ -152,10 +152,13 @@ impl<'a> Mover<'a> {
 
     /// Sends one batch at a time, which leaves the cluster room for its other work.
     async fn send(&mut self, sagas: BTreeSet<Key>) -> Result<(), Error> {
-        let (mut done, what) = (0, if self.args.dry_run { "checking" } else { "moving" });
+        // One request each, so that an error hides no result.
+        let (what, size) =
+            if self.args.dry_run { ("checking", Migration::BATCH) } else { ("moving", Migration::MOVE_BATCH) };
+        let mut done = 0;
         for shadow in [false, true] {
             let ids: Vec<&str> = sagas.iter().filter(|key| key.0 == shadow).map(|key| key.1.as_str()).collect();
-            for batch in ids.chunks(Migration::BATCH) {
+            for batch in ids.chunks(size) {
                 self.progress.bar(what, done, sagas.len());
                 for result in self.send_batch(shadow, batch).await? {
                     self.record(shadow, result);
