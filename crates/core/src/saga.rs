@@ -29,6 +29,7 @@ pub(crate) mod input;
 pub(crate) mod instance;
 mod item_keys;
 pub(crate) mod items;
+mod lifetime;
 pub(crate) mod list;
 pub(crate) mod listing;
 mod lost_branches;

@@ -90,6 +90,10 @@ fn renumber(view: &dyn View, now: Timestamp, restored_ms: u64) -> Result<Result<
     if is_empty || header.has(Feature::Singletons) {
         header.last_epoch = start(header.last_epoch, limits::EPOCHS_PER_MS);
     }
+    let is_settled = header.restored_ms.saturating_add(limits::RESEND_MS) < header.cluster_ms;
+    if header.has(Feature::RestoredMoments) && is_settled && restored_ms != header.restored_ms {
+        header.restored_since_ms = header.cluster_ms;
+    }
     if header.has(Feature::Restores) {
         header.restored_ms = restored_ms;
     }

@@ -13,8 +13,8 @@ use crate::saga::events::draining::{self, DrainingQueue};
 use crate::saga::expressions::Expressions;
 use crate::saga::graph::Graph;
 use crate::saga::instance::{SagaRecord, counted};
+use crate::saga::lifetime::ShorterLifetime;
 use crate::saga::migrate::lost_versions::ChangesSinceRestore;
-use crate::saga::repeat_window::RaisedLifetime;
 use crate::state::Txn;
 
 /// A definition with its counters. An entry that starts or ends sagas writes it once.
@@ -50,9 +50,9 @@ pub(crate) struct DefinitionRecord {
     /// What its versions have changed since a restore. Read it through [`Self::changes`].
     #[prost(message, optional, tag = "10")]
     pub changes: Option<ChangesSinceRestore>,
-    /// When a version last raised the retention or the deadline. Read it through [`Self::recent_raise`].
+    /// Read it through [`Self::shorter_lifetime`].
     #[prost(message, optional, tag = "11")]
-    pub raised: Option<RaisedLifetime>,
+    pub shorter: Option<ShorterLifetime>,
 }
 
 /// A version of a definition. It is kept while it has sagas, or is the newest.

@@ -2,6 +2,7 @@
 
 use crate::empty::Empty;
 use crate::fault::Error;
+use crate::feature::Feature;
 use crate::keys;
 use crate::refs::SagaName;
 use crate::rejection::{Rejection, SagasUnfinished, invalid};
@@ -37,5 +38,8 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &DeleteSaga) -> Result<Answered, E
     }
     txn.overlay.delete(keys::saga_definition(&saga.namespace, &saga.name));
     txn.header.saga_definitions = txn.header.saga_definitions.saturating_sub(1);
+    if txn.header.has(Feature::RestoredMoments) {
+        txn.header.saga_deleted_ms = txn.header.cluster_ms;
+    }
     Ok(Answered::SagaDeleted(Empty {}))
 }

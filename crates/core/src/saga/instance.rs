@@ -25,7 +25,7 @@ use crate::saga::marks::ChangedItem;
 use crate::saga::migrate::record::MigrationRecord;
 use crate::saga::parts::Part;
 use crate::saga::proof::ProofRecord;
-use crate::saga::repeat_window::RaisedLifetime;
+use crate::saga::repeat_window::RepeatWindow;
 use crate::saga::rule::Position;
 use crate::saga::steps::Steps;
 use crate::saga::timeline::EventRecord;
@@ -152,9 +152,9 @@ pub(crate) struct SagaRecord {
     /// Present if it has been [migrated](crate::saga::migrate).
     #[prost(message, optional, boxed, tag = "39")]
     pub migration: Option<Box<MigrationRecord>>,
-    /// Its definition's recent raise of the retention or the deadline, when it started.
+    /// Absent if it has started below format 12, until it is migrated.
     #[prost(message, optional, tag = "40")]
-    pub raised: Option<RaisedLifetime>,
+    pub repeat_window: Option<RepeatWindow>,
 }
 
 /// A step that is live or stuck.

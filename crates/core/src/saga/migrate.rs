@@ -44,6 +44,7 @@ use crate::saga::complete::check_reason;
 use crate::saga::definition::SagaStep;
 use crate::saga::definitions::{self, Plan};
 use crate::saga::instance::{Instance, OpenStep};
+use crate::saga::lifetime;
 use crate::saga::show;
 use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
@@ -147,6 +148,9 @@ fn batch(txn: &mut Txn<'_>, command: &MigrateSaga, mode: Mode) -> Result<SagasMi
         let phase = if result.outcome() == MigrationOutcome::Migrated { result.phase } else { phase };
         bytes = bytes.saturating_add(result.encoded_len());
         migrated.results.push(SagaMigration { from_version, phase, ..result });
+    }
+    if migrated.has_moved_any() {
+        lifetime::note_move(txn, definition_of(command)?, &target.definition)?;
     }
     Ok(migrated)
 }
@@ -266,10 +270,11 @@ impl Move {
 
     fn carry_out(self, txn: &mut Txn<'_>, mut saga: Instance, command: &MigrateSaga) -> Result<SagaMigration, Fault> {
         let Self { versions, progress, branches, rows, workers, to_confirm } = self;
-        let proves_again = saga.can_still_prove()
-            && (!saga.record.checks().is_empty() || !undos::changed_checks(&saga, &versions, &progress).is_empty());
+        let has_new_checks = !undos::changed_checks(&saga, &versions, &progress).is_empty();
+        let proves_again = saga.can_still_prove() && (has_new_checks || !saga.record.checks().is_empty());
         let text = timeline_text(saga.record.version, branches.has_conflict(), command);
         txn.header.last_migration = txn.at.index;
+        saga.fix_window(txn, None)?;
         saga.withdraw_checks(txn)?;
         follow::close_halted(txn, &mut saga, &progress)?;
         record::update(&mut saga, &versions, &progress, &branches, workers);
@@ -289,7 +294,7 @@ impl Move {
         undos::add(txn, &mut saga, &versions, &progress)?;
         follow::optional_steps(txn, &mut saga, &versions, &branches)?;
         if proves_again {
-            saga.prove_again(txn)?;
+            saga.prove_again(txn, has_new_checks)?;
         }
         if !to_confirm.is_empty() {
             saga.halt_for_changes(txn)?;

@@ -13,7 +13,7 @@ use crate::saga::at::{At, Item};
 use crate::saga::clock;
 use crate::saga::instance::{Instance, OpenStep, SagaRecord};
 use crate::saga::lost_steps::STEP_UNDONE;
-use crate::saga::message::{self, Work};
+use crate::saga::message::{self, Found, Work};
 use crate::saga::migrate::renumber::Numbers;
 use crate::saga::outcome::Effect;
 use crate::saga::timeline::Why;
@@ -138,11 +138,34 @@ impl Instance {
         let ProofRecord { unsure, pauses, .. } = self.record.proof.take().unwrap_or_default();
         self.record.proof = Some(ProofRecord { unsure, pauses, awaits_worker: true, ..ProofRecord::default() });
         self.send_checks(txn)?;
+        self.take_back(txn, self.record.open.clone())
+    }
+
+    /// Sends all checks again, to the undos of a new version. What it has found out stays. If some checks are new, the steps that no
+    /// worker holds wait for them.
+    pub(crate) fn prove_again(&mut self, txn: &mut Txn<'_>, has_new_checks: bool) -> Result<(), Fault> {
+        if self.is_known_undone() {
+            return Ok(());
+        }
+        let Some(proof) = &mut self.record.proof else { return Ok(()) };
+        (proof.next_step, proof.next_index) = (0, 0);
+        self.send_checks(txn)?;
+        let mut waiting = Vec::new();
+        for open in self.record.open.iter().filter(|_| has_new_checks) {
+            if !matches!(open.message.map(|place| message::look(txn, &place)).transpose()?, Some(Found::Leased(..))) {
+                waiting.push(*open);
+            }
+        }
+        self.take_back(txn, waiting)
+    }
+
+    /// If checks are open, closes these steps, which start again after the answers.
+    fn take_back(&mut self, txn: &mut Txn<'_>, steps: Vec<OpenStep>) -> Result<(), Fault> {
         if self.record.checks().is_empty() || is_planted(Bug::OpenStepKept) {
             return Ok(());
         }
         self.record.keep_pauses();
-        for open in self.record.open.clone().into_iter().filter(|open| !open.undo && !open.stuck) {
+        for open in steps.into_iter().filter(|open| !open.undo && !open.stuck) {
             if let Some(place) = &open.message {
                 message::abandon(txn, place)?;
                 self.settle_effect(txn, open.at(), Effect::Unknown)?;
@@ -151,16 +174,6 @@ impl Instance {
             if open.message.is_some() || self.graph.pivot.has(open.step) {
                 self.close(txn, open.at())?;
             }
-        }
-        Ok(())
-    }
-
-    /// Sends all checks again, to the undos of a new version. What it has found out stays.
-    pub(crate) fn prove_again(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
-        let Some(ProofRecord { unproven, vouched, awaits_worker, .. }) = self.record.proof else { return Ok(()) };
-        self.begin_proof(txn)?;
-        if let Some(proof) = &mut self.record.proof {
-            (proof.unproven, proof.vouched, proof.awaits_worker) = (unproven, vouched, awaits_worker);
         }
         Ok(())
     }

@@ -52,7 +52,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &PutSaga) -> Result<Answered, Erro
             }
             (record, newest.and_then(|newest| newest.events))
         }
-        None => (add(txn)?, None),
+        None => (add(txn, definition)?, None),
     };
     let queue_before = events_before.as_ref().map(|events| events.queue.as_str());
     draining::rebind(txn, namespace, &mut record, queue_before, definition)?;
@@ -72,11 +72,13 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &PutSaga) -> Result<Answered, Erro
 }
 
 /// Gives a number to a new definition.
-fn add(txn: &mut Txn<'_>) -> Result<DefinitionRecord, Error> {
+fn add(txn: &mut Txn<'_>, first: &SagaDefinition) -> Result<DefinitionRecord, Error> {
     if txn.header.saga_definitions >= limits::SAGA_DEFINITIONS {
         return Err(definitions::full("definitions", limits::SAGA_DEFINITIONS));
     }
     txn.header.saga_definitions = txn.header.saga_definitions.saturating_add(1);
     txn.header.last_saga_definition = txn.header.last_saga_definition.saturating_add(1);
-    Ok(DefinitionRecord { number: txn.header.last_saga_definition, ..DefinitionRecord::default() })
+    let mut record = DefinitionRecord { number: txn.header.last_saga_definition, ..DefinitionRecord::default() };
+    record.note_deletion(txn, first);
+    Ok(record)
 }

@@ -113,7 +113,7 @@ pub(crate) fn run(
         forget::run(txn, *number, record)?;
         (_, known) = find(txn, key)?;
     }
-    let changes = known.changes(txn);
+    let (changes, shorter) = (known.changes(txn), known.shorter_lifetime(txn, &plan.definition));
     let mut saga = create(txn, key, known, plan)?;
     saga.texts = texts;
     let now = txn.header.cluster_ms;
@@ -136,6 +136,7 @@ pub(crate) fn run(
         saga.record.headers_bytes = Some(headers.size());
         saga.add_part(txn, Part::Headers, headers.encode_to_vec());
     }
+    saga.fix_window(txn, shorter)?;
     saga.note(txn, SagaEventKind::Started, None, Why::default());
     if early_cancel.is_some() {
         saga.note(txn, SagaEventKind::Cancelled, None, Why::reason("before its start was resent"));
@@ -290,7 +291,6 @@ pub(crate) fn create(
         phase: SagaPhase::Running.into(),
         phase_since_ms: now,
         started_ms: now,
-        raised: known.recent_raise(txn, &plan.definition),
         ..SagaRecord::default()
     };
     Ok(Instance::new(number, record, plan))

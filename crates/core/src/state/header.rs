@@ -170,6 +170,12 @@ pub(crate) struct Header {
     /// The index of the last entry that has migrated a saga; 0: none has.
     #[prost(uint64, tag = "96")]
     pub last_migration: u64,
+    /// The cluster time of the state that `restored_ms` is about. It stays if a restore or a recovery soon follows another.
+    #[prost(uint64, tag = "97")]
+    pub restored_since_ms: u64,
+    /// When a definition of sagas was last deleted; 0: none was, in a format that notes this.
+    #[prost(uint64, tag = "98")]
+    pub saga_deleted_ms: u64,
 }
 
 /// The format of a state that has seen entries of this format.

@@ -7,7 +7,6 @@ use super::progress::Progress;
 use super::renumber::Numbers;
 use super::workers::Workers;
 use super::{missed, undos};
-use crate::limits;
 use crate::saga::at::{At, Item};
 use crate::saga::definition::SagaStep;
 use crate::saga::instance::{Instance, SagaRecord, add};
@@ -54,9 +53,6 @@ pub(crate) struct MigrationRecord {
     /// Where steps were attempted, if that is known.
     #[prost(message, optional, tag = "11")]
     workers: Option<Workers>,
-    /// The retention of the version that it started with.
-    #[prost(uint64, optional, tag = "12")]
-    first_retention_ms: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -100,7 +96,6 @@ impl MigrationRecord {
             unconfirmed_undos,
             changed_past,
             workers,
-            first_retention_ms,
         } = self;
         let wanted = wanted.into_iter().filter_map(|WantedStep { step, item }| numbers.at(At { step, item }));
         let former_undos =
@@ -117,7 +112,6 @@ impl MigrationRecord {
             unconfirmed_undos: numbers.set(unconfirmed_undos),
             changed_past,
             workers: workers.map(|workers| workers.renumbered(numbers)),
-            first_retention_ms,
         }
     }
 
@@ -202,14 +196,8 @@ impl SagaRecord {
 
 impl Instance {
     /// The deadline of the version that it started with, as a duration.
-    pub(crate) fn first_deadline_ms(&self) -> u64 {
+    pub(super) fn first_deadline_ms(&self) -> u64 {
         self.record.migration.as_ref().map_or(self.definition.deadline_ms, |migration| migration.first_deadline_ms)
-    }
-
-    /// The retention of that version.
-    pub(crate) fn first_retention_ms(&self) -> u64 {
-        let kept = self.record.migration.as_ref().and_then(|migration| migration.first_retention_ms);
-        kept.or(self.definition.retention_ms).unwrap_or(limits::SAGA_RETENTION_DEFAULT_MS)
     }
 
     /// Whether a step may have run with another queue than its present one, and whether with another undo.
@@ -292,7 +280,7 @@ pub(super) fn update(
     let wanted = branches.under_way.iter().filter(is_wanted).map(|at| WantedStep::from(*at)).collect();
 
     let (outer, has_other_undo) = (saga.record.marks(), changed(|old, new| old.undo != new.undo));
-    let (first_deadline_ms, first_retention_ms) = (saga.first_deadline_ms(), saga.first_retention_ms());
+    let first_deadline_ms = saga.first_deadline_ms();
     let record = saga.record.migration.get_or_insert_default();
     for (item, marks) in
         [(None, outer)].into_iter().chain(progress.items.iter().map(|(item, marks)| (Some(*item), *marks)))
@@ -303,7 +291,6 @@ pub(super) fn update(
         }
     }
     (record.oldest_version, record.first_deadline_ms, record.wanted) = (oldest_version, first_deadline_ms, wanted);
-    record.first_retention_ms = Some(first_retention_ms);
     let more = Vec::from_iter(branches.changed_past.iter().filter(|name| !record.changed_past.contains(name)).cloned());
     record.changed_past.extend(more);
     record.workers = Some(workers).filter(|workers| !workers.steps().is_empty());

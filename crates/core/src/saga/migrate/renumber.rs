@@ -186,7 +186,7 @@ fn renumber_record(record: &mut SagaRecord, numbers: &Numbers) {
         input_checksum: _,
         payload_keys: _,
         search_gaps: _,
-        raised: _,
+        repeat_window: _,
     } = record;
     for set in [done, failed, undone, given_up, early, skipped, cancelled, unanswered] {
         *set = numbers.set(*set);

@@ -175,46 +175,6 @@ fn a_worker_learns_which_lost_sagas_this_one_may_repeat() -> Done {
 }
 
 #[test]
-fn a_raised_retention_reaches_no_saga_that_was_forgotten_without_being_lost() -> Done {
-    const DAY: u64 = 24 * HOUR;
-    let retaining = |ms| SagaDefinition { retention_ms: Some(ms), ..definition(vec![pay()]) };
-    let window = |world: &mut World, id: &str, headers: &[&str]| {
-        let headers = headers.iter().map(|name| ((*name).to_owned(), "true".to_owned())).collect();
-        let start = SagaVerb::Start(StartSaga { input: ORDER.into(), headers, ..StartSaga::default() });
-        let change = SagaChange { saga: Some(key(id)), verb: Some(start) };
-        world.play(commit(vec![change], vec![], true))?.map_err(|refusal| format!("{refusal:?}"))?;
-        let step = work_off(world, "payment.hold")?.pop().and_then(|delivery| delivery.saga);
-        let window = step.and_then(|step| step.repeats_since.zip(step.repeats_until));
-        window.map(|(since, until)| (since.0, until.0)).ok_or_else(|| format!("expected a window for {id}"))
-    };
-    let mut world = defined(retaining(HOUR))?;
-    world.is_modelled = false;
-    world.outage(100 * DAY)?;
-    let moment = world.now.cluster;
-    restore(&mut world, 1_000)?;
-    world.outage(DAY)?;
-    // The lost cluster may have had these versions too, so its own sagas stay in reach.
-    for (id, days) in [("raised", 30), ("raised again", 90)] {
-        define(&mut world, retaining(days * DAY))?;
-        let (since, until) = window(&mut world, id, &[])?;
-        assert_eq!(since, moment, "{id}");
-        assert!((moment..moment + HOUR).contains(&until), "{id}");
-    }
-    assert_eq!(window(&mut world, "resent", &[RESENT_HEADER])?.0, moment - DEADLINE - HOUR);
-
-    // The raise comes before the restored moment.
-    let mut world = defined(retaining(HOUR))?;
-    world.is_modelled = false;
-    world.outage(100 * DAY)?;
-    define(&mut world, retaining(90 * DAY))?;
-    let raised_at = world.now.cluster;
-    world.outage(DAY)?;
-    restore(&mut world, 1_000)?;
-    assert_eq!(window(&mut world, "raised earlier", &[])?.0, raised_at);
-    Ok(())
-}
-
-#[test]
 fn each_message_has_the_checksum_of_the_whole_input() -> Done {
     let checksum = |world: &mut World, queue: &str| {
         let step = work_off(world, queue)?.pop().and_then(|delivery| delivery.saga);

@@ -9,6 +9,7 @@ mod lists;
 mod lost_work;
 mod marked;
 mod messages;
+mod repeat_windows;
 mod repeats;
 mod requests;
 mod resent;

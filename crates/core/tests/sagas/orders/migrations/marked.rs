@@ -99,6 +99,48 @@ fn an_open_check_is_sent_again_and_still_holds_the_saga() -> Done {
 }
 
 #[test]
+fn a_step_keeps_its_message_while_a_check_is_only_sent_again() -> Done {
+    let steps = |last| vec![pay(), behind(&[], plain("mail")), behind(&["pay", "mail"], last)];
+    for is_leased in [false, true] {
+        let mut world = World { is_modelled: false, ..started(steps(ship()), ORDER)? };
+        world.restore(0)?;
+        let leased = if is_leased { take(&mut world, "mail", 1)? } else { Vec::new() };
+        inbox(&mut world, PAY, &acked(""))?;
+        moves(&mut world, steps(SagaStep { status: "SENT".into(), ..ship() }))?;
+        shows(&world, Running, "", &[("mail", Live)]);
+        if is_leased {
+            settle_all(&mut world, &leased, &acked(""))?
+        } else {
+            answer(&mut world, "mail", &acked(""))?
+        }
+        is_empty(&world, "ship");
+        assert_eq!(inbox(&mut world, VOID, &acked(""))?, ["pay?"]);
+        answer(&mut world, "ship", &acked(""))?;
+        shows(&world, Completed, "SENT", &[]);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_new_check_holds_a_waiting_step_and_leaves_a_leased_one_to_its_worker() -> Done {
+    for is_leased in [false, true] {
+        let mut world = restored(vec![without_undo(pay()), plain("label"), ship()])?;
+        let leased = if is_leased { take(&mut world, "label", 1)? } else { Vec::new() };
+        let version = world.store(definition(vec![pay(), plain("label"), ship()]))?;
+        let moved = results(&mut world, &MigrateSaga { allow_repeats: true, ..request(version, &["o-1"]) })?;
+        assert_eq!(moved[0].outcome(), MigrationOutcome::Migrated);
+        if is_leased {
+            settle_all(&mut world, &leased, &acked(""))?;
+        }
+        is_empty(&world, "label");
+        is_empty(&world, "ship");
+        assert_eq!(inbox(&mut world, VOID, &acked(""))?, ["pay?"]);
+        assert_eq!(take(&mut world, "label", 1)?.len(), usize::from(!is_leased));
+    }
+    Ok(())
+}
+
+#[test]
 fn an_undo_that_moves_halts_the_saga_even_if_the_new_queue_acks_its_check() -> Done {
     for is_answered in [false, true] {
         let mut world = restored(vec![pay(), ship()])?;

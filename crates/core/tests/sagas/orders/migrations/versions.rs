@@ -108,23 +108,3 @@ fn no_saga_moves_back_to_a_version_whose_queue_has_drained() {
     place(&mut shop, "other", "o-2");
     assert_eq!(move_to(&mut shop, 1, "o-2").cause, Some(MigrationCause::EventsUnbound.into()));
 }
-
-#[test]
-fn a_saga_repeats_the_same_lost_sagas_in_each_of_its_versions() -> Done {
-    const DAY_MS: u64 = 86_400_000;
-    let steps = || vec![plain("pay"), plain("reserve"), plain("wrap"), plain("pack")];
-    let mut world = World { is_modelled: false, ..started(steps(), ORDER)? };
-    world.restore(0)?;
-    let window = |world: &mut World, queue| {
-        let of = work_off(world, queue)?.remove(0).saga.ok_or("expected a step")?;
-        Ok::<_, String>(of.repeats_since.zip(of.repeats_until))
-    };
-    let first = window(&mut world, "pay")?;
-    assert!(first.is_some());
-    for (queue, retention_ms, deadline_ms) in [("reserve", 90 * DAY_MS, 900_000), ("wrap", 1_000, DAY_MS)] {
-        let target = SagaDefinition { retention_ms: Some(retention_ms), deadline_ms, ..definition(steps()) };
-        assert_eq!(migrate(&mut world, target)?.outcome(), MigrationOutcome::Migrated);
-        assert_eq!(window(&mut world, queue)?, first);
-    }
-    Ok(())
-}

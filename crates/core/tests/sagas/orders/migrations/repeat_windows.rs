@@ -1,0 +1,137 @@
+//! Which lost sagas a saga may repeat, when the retention changes.
+
+use ticketrail_core::command::{DeleteSaga, SagaChange, SagaKey, SagaName, UseFormat};
+use ticketrail_core::{RESENT_HEADER, Timestamp, start_numbers};
+
+use super::super::marked::HOUR;
+use super::*;
+use crate::sagas::world::BEFORE_CHECKS;
+
+const DAY: u64 = 24 * HOUR;
+
+fn retaining(ms: u64) -> SagaDefinition {
+    let steps = vec![plain("pay"), plain("reserve"), plain("wrap"), pivot()];
+    SagaDefinition { retention_ms: Some(ms), deadline_ms: 20 * DAY, ..definition(steps) }
+}
+
+/// A cluster that has had a retention of an hour for years.
+fn old_cluster() -> Result<World, String> {
+    let mut world = World { is_modelled: false, ..defined(retaining(HOUR))? };
+    world.outage(1_800_000_000_000_u64.saturating_sub(world.now.cluster) + 100 * DAY)?;
+    Ok(world)
+}
+
+/// Returns the restored moment.
+fn restore(world: &mut World) -> Result<u64, String> {
+    let moment = world.now.cluster;
+    world.restore(1_000)?;
+    world.outage(1_000).map(|()| moment)
+}
+
+fn recover(world: &mut World) -> Result<u64, String> {
+    let moment = world.now.cluster;
+    let writes = start_numbers(&world.view, Timestamp(moment + 1_000)).map_err(|fault| fault.to_string())?;
+    world.view.commit(&writes.map_err(|error| format!("{error:?}"))?);
+    world.outage(1_000).map(|()| moment)
+}
+
+/// Does a step, and returns the window that it has.
+fn window_at(world: &mut World, queue: &str) -> Result<Option<(u64, u64)>, String> {
+    let of = work_off(world, queue)?.pop().and_then(|delivery| delivery.saga).ok_or("expected a step")?;
+    Ok(of.repeats_since.zip(of.repeats_until).map(|(since, until)| (since.0, until.0)))
+}
+
+fn window_of_new(world: &mut World, id: &str, headers: &[&str]) -> Result<Option<(u64, u64)>, String> {
+    let headers = headers.iter().map(|name| ((*name).to_owned(), "true".to_owned())).collect();
+    let start = SagaVerb::Start(StartSaga { input: ORDER.into(), headers, ..StartSaga::default() });
+    let change = SagaChange { saga: Some(key(id)), verb: Some(start) };
+    world.play(commit(vec![change], vec![], true))?.map_err(|refusal| format!("{refusal:?}"))?;
+    window_at(world, "pay")
+}
+
+#[test]
+fn a_raise_after_a_loss_reaches_the_lost_sagas_and_no_others() -> Done {
+    for lose in [restore, recover] {
+        let mut world = old_cluster()?;
+        let moment = lose(&mut world)?;
+        for (id, days) in [("raised", 30), ("raised again", 90)] {
+            world.outage(5 * DAY)?;
+            world.store(retaining(days * DAY))?;
+            assert_eq!(window_of_new(&mut world, id, &[])?, Some((moment, moment + 1_000)), "{id}");
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_resent_start_reaches_what_the_restored_state_knew() -> Done {
+    let mut world = old_cluster()?;
+    let moment = restore(&mut world)?;
+    world.store(retaining(90 * DAY))?;
+    assert_eq!(window_of_new(&mut world, "o-1", &[RESENT_HEADER])?.map(|ends| ends.0), Some(moment - 20 * DAY - HOUR));
+    Ok(())
+}
+
+#[test]
+fn no_window_reaches_sagas_that_were_forgotten_early() -> Done {
+    let raise = |world: &mut World| world.store(retaining(90 * DAY)).map(drop);
+    let move_back = |world: &mut World| {
+        // It keeps version 1.
+        window_of_new(world, "o-0", &[])?;
+        raise(world)?;
+        world.outage(DAY)?;
+        window_of_new(world, "o-1", &[])?;
+        assert_eq!(results(world, &request(1, &["o-1"]))?[0].outcome(), MigrationOutcome::Migrated);
+        Ok(())
+    };
+    let delete = |world: &mut World| {
+        let SagaKey { namespace, definition: name, .. } = key("o-1");
+        let deleted = world.play(Command::DeleteSaga(DeleteSaga { saga: Some(SagaName { namespace, name }) }))?;
+        deleted.map_err(|refusal| format!("{refusal:?}"))?;
+        define(world, retaining(90 * DAY))
+    };
+    let changes: [&dyn Fn(&mut World) -> Done; 3] = [&raise, &move_back, &delete];
+    for change in changes {
+        let mut world = old_cluster()?;
+        change(&mut world)?;
+        let changed_at = world.now.cluster;
+        world.outage(DAY)?;
+        restore(&mut world)?;
+        let (since, until) = window_of_new(&mut world, "o-2", &[])?.ok_or("expected a window")?;
+        assert_eq!((since, until > world.now.cluster), (changed_at, true));
+    }
+    Ok(())
+}
+
+#[test]
+fn neither_a_migration_nor_a_restore_moves_a_window() -> Done {
+    for is_restored in [false, true] {
+        let mut world = old_cluster()?;
+        if is_restored {
+            restore(&mut world)?;
+        }
+        let first = window_of_new(&mut world, "o-1", &[])?;
+        assert_eq!(first.is_some(), is_restored);
+        assert_eq!(migrate(&mut world, retaining(90 * DAY))?.outcome(), MigrationOutcome::Migrated);
+        assert_eq!(window_at(&mut world, "reserve")?, first);
+        world.outage(8 * DAY)?;
+        restore(&mut world)?;
+        assert_eq!(window_at(&mut world, "wrap")?, first);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_saga_of_an_older_format_keeps_its_window_when_it_moves() -> Done {
+    let mut world = World { is_modelled: false, ..World::in_format(BEFORE_CHECKS)? };
+    world.outage(100 * DAY)?;
+    define(&mut world, retaining(HOUR))?;
+    start(&mut world, ORDER)?;
+    world.play(Command::UseFormat(UseFormat { format: 12 }))?.map_err(|refusal| format!("{refusal:?}"))?;
+    restore(&mut world)?;
+    let first = window_at(&mut world, "pay")?;
+    assert!(first.is_some());
+    assert_eq!(migrate(&mut world, retaining(90 * DAY))?.outcome(), MigrationOutcome::Migrated);
+    assert_eq!(window_at(&mut world, "reserve")?, first);
+    Ok(())
+}
