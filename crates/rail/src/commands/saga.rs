@@ -137,7 +137,8 @@ impl Which {
 }
 
 pub(crate) async fn run(args: SagaArgs, format: Format) -> Result<Exit, Failure> {
-    let client = args.connection.client()?;
+    let is_long = matches!(args.verb, Verb::Migrate(_));
+    let client = if is_long { args.connection.patient_client()? } else { args.connection.client()? };
     let done = carry_out(&client, args.verb, format).await;
     client.close().await;
     done
