@@ -295,6 +295,7 @@ impl Deed {
                 allow_branch_changes,
                 shared_inbox,
                 identity: _,
+                fences: _,
             }) => {
                 let saga = saga.clone().unwrap_or_default();
                 let flags = [

@@ -136,7 +136,9 @@ pub(super) fn of_command(command: &Command) -> Result<Vec<Need<'_>>, Denied> {
         }
         Command::DeleteSaga(DeleteSaga { saga }) => on(Configure, saga.as_ref()),
         // The target's author was allowed to send to its queues.
-        Command::MigrateSaga(migrate) => on(Operate, migrate.saga.as_ref()),
+        Command::MigrateSaga(migrate) => {
+            on(Operate, migrate.saga.as_ref()).into_iter().chain(of_fences(&migrate.fences)).collect()
+        }
         Command::PutSchedule(PutSchedule { schedule, settings, .. }) => {
             let mut needs = on(Configure, schedule.as_ref());
             let target = settings.as_ref().and_then(|settings| settings.target.as_ref());

@@ -92,6 +92,7 @@ impl Migration {
             namespace: client.namespace().to_owned(),
             ids: ids.to_vec(),
             announce: ids.is_empty(),
+            fences: client.fences(),
             ..self.request.clone()
         };
         if self.request.dry_run {

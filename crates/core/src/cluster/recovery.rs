@@ -32,6 +32,15 @@ pub enum ClockError {
     TooLate(Timestamp),
 }
 
+/// A period whose work is lost, on cluster time. Losses within [`limits::RESEND_MS`] of each other count as one.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub(crate) struct Loss {
+    #[prost(uint64, tag = "1")]
+    pub since_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
+}
+
 /// The first log index after a loss of entries: greater than any that they can have had.
 pub fn next_after_loss(last: u64, step: u64) -> u64 {
     let passed = last.checked_div(step).unwrap_or_default();
@@ -90,15 +99,26 @@ fn renumber(view: &dyn View, now: Timestamp, restored_ms: u64) -> Result<Result<
     if is_empty || header.has(Feature::Singletons) {
         header.last_epoch = start(header.last_epoch, limits::EPOCHS_PER_MS);
     }
-    let is_settled = header.restored_ms.saturating_add(limits::RESEND_MS) < header.cluster_ms;
-    if header.has(Feature::RestoredMoments) && is_settled && restored_ms != header.restored_ms {
-        header.restored_since_ms = header.cluster_ms;
+    if header.has(Feature::RestoredMoments) && restored_ms != header.restored_ms {
+        note_loss(&mut header, restored_ms);
     }
     if header.has(Feature::Restores) {
         header.restored_ms = restored_ms;
     }
     writes.push(put(key, header.encode_to_vec()));
     Ok(Ok(writes))
+}
+
+fn note_loss(header: &mut Header, until_ms: u64) {
+    let since_ms = header.cluster_ms;
+    header.losses.retain(|loss| since_ms.saturating_sub(loss.until_ms) <= limits::SAGA_TIME_MAX_MS.saturating_mul(2));
+    if let [.., last] = header.losses.as_mut_slice()
+        && since_ms.saturating_sub(last.until_ms) <= limits::RESEND_MS
+    {
+        last.until_ms = until_ms.max(last.until_ms);
+    } else {
+        header.losses.push(Loss { since_ms, until_ms });
+    }
 }
 
 /// Starts the counters of a Raft group that is added to a cluster which was restored at this time.

@@ -48,6 +48,7 @@ use crate::saga::lifetime;
 use crate::saga::show;
 use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
+use crate::singleton::fence::Fence;
 use crate::state::Txn;
 
 /// Moves sagas to another version. Each moves whole, or stays unchanged. It stops after a share of the entry, but answers for at least
@@ -81,6 +82,9 @@ pub struct MigrateSaga {
     /// Whether the old and the new workers of each changed step, and of its undo, share an inbox.
     #[prost(bool, tag = "9")]
     pub shared_inbox: bool,
+    /// Conditions on the whole request.
+    #[prost(message, repeated, tag = "10")]
+    pub fences: Vec<Fence>,
 }
 
 /// Carries out a `MigrateSaga`.
@@ -239,7 +243,7 @@ impl Move {
     fn checked(txn: &mut Txn<'_>, saga: &mut Instance, target: &Plan, command: &MigrateSaga) -> Result<Self, Stop> {
         let versions = Versions::between(saga.plan(), target.clone());
         let progress = Progress::of(txn, saga)?;
-        let changes = if progress.may_have_lost_work {
+        let changes = if progress.may_have_lost_work || progress.is_recovered {
             let SagaKey { namespace, definition, .. } = &saga.record.key;
             definitions::find(txn, namespace, definition)?.unwrap_or_default().changes(txn).with(&versions)
         } else {
@@ -252,7 +256,7 @@ impl Move {
         // After the refusals that last, and before those that the answer of a worker can lift.
         follow::check_leases(txn, saga, &versions)?;
         // The operator cannot speak for the workers of an earlier cluster.
-        let is_shared = command.shared_inbox && !progress.may_have_lost_work;
+        let is_shared = command.shared_inbox && !progress.may_have_lost_work && !progress.is_recovered;
         let workers = Workers::after_move(saga, &versions, &progress, is_shared);
         let unreachable = undos::unreachable_attempts(saga, &versions, &progress, &workers)?;
         undos::check(saga, &versions, &progress, &unreachable)?;

@@ -9,6 +9,7 @@ use crate::queue::commit::Commit;
 use crate::queue::receive::Receive;
 use crate::refs::SingletonRef;
 use crate::rejection::invalid;
+use crate::saga::migrate::MigrateSaga;
 use crate::singleton::record::SingletonRecord;
 use crate::singleton::{check_name, check_note};
 use crate::state::Txn;
@@ -31,7 +32,10 @@ pub struct Fence {
 impl Command {
     /// The fences that must hold for it.
     pub(crate) fn fences(&self) -> &[Fence] {
-        if let Command::Commit(Commit { fences, .. }) | Command::Receive(Receive { fences, .. }) = self {
+        if let Command::Commit(Commit { fences, .. })
+        | Command::Receive(Receive { fences, .. })
+        | Command::MigrateSaga(MigrateSaga { fences, .. }) = self
+        {
             fences
         } else {
             &[]

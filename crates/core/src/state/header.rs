@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 
 use crate::cluster::raft_groups::AddRaftGroup;
+use crate::cluster::recovery::Loss;
 use crate::fault::Fault;
 use crate::feature::{ENTRY_FORMATS, Feature};
 use crate::keys::{self, Builder, Key, Tag};
@@ -170,9 +171,9 @@ pub(crate) struct Header {
     /// The index of the last entry that has migrated a saga; 0: none has.
     #[prost(uint64, tag = "96")]
     pub last_migration: u64,
-    /// The cluster time of the state that `restored_ms` is about. It stays if a restore or a recovery soon follows another.
-    #[prost(uint64, tag = "97")]
-    pub restored_since_ms: u64,
+    /// The periods whose work restores and recoveries have lost, oldest first, as long as a saga of theirs could be retained.
+    #[prost(message, repeated, tag = "97")]
+    pub losses: Vec<Loss>,
     /// When a definition of sagas was last deleted; 0: none was, in a format that notes this.
     #[prost(uint64, tag = "98")]
     pub saga_deleted_ms: u64,

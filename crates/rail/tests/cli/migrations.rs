@@ -393,3 +393,41 @@ fn a_viewer_gets_a_dry_run_without_outputs_and_moves_nothing() {
     let report = rail("chief", dry_run).ends(0).json();
     assert_eq!((counts(&report), &report["missed_undos"][0]["output"]), ([1, 0, 0, 1, 0], &json!("p-1")));
 }
+
+#[tokio::test]
+async fn a_lost_fence_moves_nothing() {
+    let server = Server::start(&[]);
+    apply(&server, &format!("{PAY}, {SHIP}"));
+    start(&server, "o-1");
+    apply(&server, &format!("{PAY_WITH_UNDO}, {SHIP}"));
+    let client = Client::builder().address(&server.address).connect().expect("a client");
+    let held = client.singleton("deploy").acquire().ttl(DEADLINE).await.expect("the singleton");
+    let fenced = |epoch: u64| migrate(&server, &format!("--to 2 --all --reason fix --fence deploy:{epoch}"));
+    assert!(fenced(held.epoch() + 1).stderr.contains("deploy"));
+    assert_eq!(version(&server, "o-1"), 1);
+    fenced(held.epoch()).ends(0);
+    assert_eq!(version(&server, "o-1"), 2);
+    client.close().await;
+}
+
+#[test]
+fn a_migration_waits_for_its_quota() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let access = dir.path().join("access.toml");
+    let limited = format!("{ACCESS}quotas = {{ requests_per_second = 2 }}\n");
+    std::fs::write(&access, limited).expect("written");
+    let definitions = [PAY, PAY_WITH_UNDO].map(|pay| {
+        let file = dir.path().join(format!("{}.yaml", pay.len()));
+        std::fs::write(&file, format!("{{saga: order, deadline: 1h, steps: [{pay}, {SHIP}]}}")).expect("written");
+        format!("saga apply {}", file.display())
+    });
+    let server = Server::start_in(dir, &["--access-file", &access.display().to_string()]);
+    let rail = |token: &str, line: &str| {
+        server.rail_with(&line.split(' ').chain(["--token-file", "/dev/stdin"]).collect::<Vec<_>>(), token)
+    };
+    for line in [&definitions[0], "saga start order o-1 x", &definitions[1]] {
+        rail("chief", line).ends(0);
+    }
+    let report = rail("porter", "saga migrate order --to 2 --all --dry-run -o json").ends(0).json();
+    assert_eq!(counts(&report), [1, 0, 0, 0, 0]);
+}

@@ -7,7 +7,7 @@ use ticketrail_core::reply::{MigrationCause, MigrationOutcome, MissedUndo, SagaM
 use ticketrail_proto::v1;
 
 use super::phase_to_wire;
-use crate::convert::field;
+use crate::convert::{field, singleton};
 use crate::status::FieldError;
 
 /// The command of a request, or of its dry run. `identity` is the caller's.
@@ -26,8 +26,10 @@ pub(crate) fn command(wire: v1::MigrateSagaRequest, identity: String) -> Result<
         announce,
         allow_branch_changes,
         shared_inbox,
+        fences,
     } = wire;
     let saga = SagaName { namespace: field::namespace(namespace)?, name: field::queue_name("definition", definition)? };
+    let fences = singleton::fences("", Some(&saga.namespace), fences)?;
     if version == 0 {
         return Err(FieldError::new("version", "expected the target version, from 1, but there is none"));
     }
@@ -56,6 +58,7 @@ pub(crate) fn command(wire: v1::MigrateSagaRequest, identity: String) -> Result<
         allow_repeats,
         allow_branch_changes,
         shared_inbox,
+        fences,
     })
 }
 

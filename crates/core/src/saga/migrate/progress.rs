@@ -24,6 +24,8 @@ pub(super) struct Progress {
     pub may_have_lost_work: bool,
     /// Whether that holds for a saga that is running.
     pub is_restored: bool,
+    /// Whether only a recovery may have lost work of it. That marks no saga, so none can halt or ask for proof.
+    pub is_recovered: bool,
     /// The steps, also of items, that this cluster has attempted without getting an answer.
     pub unanswered: Vec<At>,
     /// The outer and inner steps that may have had an effect.
@@ -41,6 +43,7 @@ impl Progress {
         let may_have_lost_work =
             !record.key.shadow && (record.restored.is_some() || repeated_starts::may_repeat_saga(txn, record));
         let is_restored = may_have_lost_work && saga.phase()? == SagaPhase::Running;
+        let is_recovered = !record.key.shadow && !may_have_lost_work && record.started_ms <= txn.header.restored_ms;
         let matters = |step: &SagaStep| step.pivot || matches!(step.kind(), StepKind::Queue | StepKind::Each);
         let lost =
             saga.graph.all.without(begun).filter(|step| is_restored && saga.definition.step(step).is_some_and(matters));
@@ -71,7 +74,7 @@ impl Progress {
             let unfinished = saga.graph.all.without(marks.done);
             unfinished.iter().filter_map(|each| saga.graph.chain(each)).for_each(|chain| attempted |= chain.all);
         }
-        Ok(Self { begun, lost, may_have_lost_work, is_restored, unanswered, attempted, items })
+        Ok(Self { begun, lost, may_have_lost_work, is_restored, is_recovered, unanswered, attempted, items })
     }
 
     /// The outer and inner steps of a restored saga that are not done here, and may have ended in any way in the earlier cluster.

@@ -294,9 +294,10 @@ pub(super) fn update(
     let more = Vec::from_iter(branches.changed_past.iter().filter(|name| !record.changed_past.contains(name)).cloned());
     record.changed_past.extend(more);
     record.workers = Some(workers).filter(|workers| !workers.steps().is_empty());
-    if progress.may_have_lost_work {
-        add(&mut record.new_undos, has_other_undo & progress.attempted);
-        add(&mut record.attempted_elsewhere, changed(|old, new| old.queue != new.queue) & progress.attempted);
+    if progress.may_have_lost_work || progress.is_recovered {
+        let attempted = if progress.is_recovered { Steps(u32::MAX) } else { progress.attempted };
+        add(&mut record.new_undos, has_other_undo & attempted);
+        add(&mut record.attempted_elsewhere, changed(|old, new| old.queue != new.queue) & attempted);
     }
     for open in saga.record.open.iter_mut().filter(|open| branches.unreadable.contains(&open.at())) {
         // A gained undo lets a condition ask whether its step has failed.

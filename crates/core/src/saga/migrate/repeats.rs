@@ -41,7 +41,8 @@ pub(super) fn check(
 ) -> Result<(), Stop> {
     let unreachable =
         attempts.unreachable.iter().map(|attempt| (attempt.step.clone(), format!("{}; {UNREACHABLE}", attempt.text)));
-    let doubts = moved_work(txn, saga, versions, progress, attempts)?.into_iter().chain(other_versions(saga, changes)?);
+    let lost = if progress.is_recovered { lost_in_recovery(versions, changes) } else { other_versions(saga, changes)? };
+    let doubts = moved_work(txn, saga, versions, progress, attempts)?.into_iter().chain(lost);
     let (steps, texts): (Vec<_>, Vec<_>) = doubts.chain(unreachable).unzip();
     match steps.first() {
         Some(step) => Err(MayRepeat.at(step, format!("{}, and then allow repeats", texts.join("; also, ")))),
@@ -68,8 +69,8 @@ fn moved_work(
     }
     let doubt = if found.is_empty() {
         "that work may have been done before the restore, by a worker or by hand; check your records"
-    } else if progress.may_have_lost_work {
-        "a worker of the old queue may have done that work, and after a restore a shared inbox does not count, so even `no_effect` \
+    } else if progress.may_have_lost_work || progress.is_recovered {
+        "a worker of the old queue may have done that work, and after a loss of work a shared inbox does not count, so even `no_effect` \
          from the new one would end a step as unknown; complete by hand what the old one has done"
     } else if found.iter().all(|(_, undo)| *undo) {
         "a worker of the old queue may have done that work; unless the inbox is shared, complete by hand what it has done"
@@ -102,6 +103,20 @@ fn other_versions(saga: &Instance, changes: &ChangesSinceRestore) -> Result<Doub
         let doubt = "the lost cluster may have done that work in another version; check your records";
         (first.clone(), format!("the target or a version since the restore changes {all}, and {doubt}"))
     }))
+}
+
+/// The steps that differ between the versions, if a recovery may have lost any progress of the saga.
+fn lost_in_recovery(versions: &Versions, changes: &ChangesSinceRestore) -> Doubt {
+    // A gained undo counts: the saga may have ended without it, and someone may have made up for that.
+    let other_undos = versions.changed(|old, new| old.undo != new.undo);
+    let other_undos =
+        other_undos.iter().filter_map(|step| versions.source.definition.step(step)).map(|step| &step.name);
+    let mut names = Vec::new();
+    record::add_names(&mut names, changes.steps.iter().chain(other_undos));
+    record::list_names(&names).zip(names.first()).map(|(all, first)| {
+        let doubt = "the recovery may have lost work on that step or its undo; check with their workers";
+        (first.clone(), format!("the target or a version since the recovery changes {all}, and {doubt}"))
+    })
 }
 
 /// Whether the worker of the new queue knows all attempts at an open step or undo.

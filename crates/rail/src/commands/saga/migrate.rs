@@ -157,7 +157,7 @@ impl Migrate {
             && [MigrationCause::MayRepeat, MigrationCause::Attempted].into_iter().any(|cause| card.has_refused(cause))
         {
             output::say(
-                "if the workers of the old and the new queues share an inbox, say so with --shared-inbox, which counts unless a restore has affected the saga",
+                "if the workers of the old and the new queues share an inbox, say so with --shared-inbox, which counts unless a restore or a recovery has affected the saga",
             );
         }
         if card.has_refused(MigrationCause::BranchChanged) {

@@ -1,4 +1,4 @@
-//! Which lost sagas a saga may repeat, when the retention changes.
+//! What a saga may repeat after a restore or a recovery.
 
 use ticketrail_core::command::{DeleteSaga, SagaChange, SagaKey, SagaName, UseFormat};
 use ticketrail_core::{RESENT_HEADER, Timestamp, start_numbers};
@@ -23,16 +23,20 @@ fn old_cluster() -> Result<World, String> {
 
 /// Returns the restored moment.
 fn restore(world: &mut World) -> Result<u64, String> {
-    let moment = world.now.cluster;
+    let moment = renumber(world)?;
     world.restore(1_000)?;
     world.outage(1_000).map(|()| moment)
 }
 
 fn recover(world: &mut World) -> Result<u64, String> {
-    let moment = world.now.cluster;
-    let writes = start_numbers(&world.view, Timestamp(moment + 1_000)).map_err(|fault| fault.to_string())?;
-    world.view.commit(&writes.map_err(|error| format!("{error:?}"))?);
+    let moment = renumber(world)?;
     world.outage(1_000).map(|()| moment)
+}
+
+fn renumber(world: &mut World) -> Result<u64, String> {
+    let writes = start_numbers(&world.view, Timestamp(world.now.cluster + 1_000)).map_err(|fault| fault.to_string())?;
+    world.view.commit(&writes.map_err(|error| format!("{error:?}"))?);
+    Ok(world.now.cluster)
 }
 
 /// Does a step, and returns the window that it has.
@@ -59,6 +63,42 @@ fn a_raise_after_a_loss_reaches_the_lost_sagas_and_no_others() -> Done {
             world.store(retaining(days * DAY))?;
             assert_eq!(window_of_new(&mut world, id, &[])?, Some((moment, moment + 1_000)), "{id}");
         }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_raise_after_two_losses_reaches_the_first() -> Done {
+    for lose in [restore, recover] {
+        let mut world = old_cluster()?;
+        let moment = lose(&mut world)?;
+        world.outage(8 * DAY)?;
+        lose(&mut world)?;
+        world.store(retaining(30 * DAY))?;
+        assert_eq!(window_of_new(&mut world, "o-1", &[])?.map(|ends| ends.0), Some(moment));
+    }
+    Ok(())
+}
+
+#[test]
+fn a_saga_from_before_a_recovery_changes_its_workers_only_if_repeats_are_allowed() -> Done {
+    let steps = |reserve| vec![plain("pay"), reserve, plain("wrap"), pivot()];
+    let with_status = SagaStep { status: "RESERVED".into(), ..plain("reserve") };
+    for (reserve, is_refused) in [
+        (in_queue("stock", plain("reserve")), true),
+        (undone_in("release", plain("reserve")), true),
+        (with_status, false),
+    ] {
+        let mut world = old_cluster()?;
+        window_of_new(&mut world, "o-1", &[])?;
+        recover(&mut world)?;
+        world.outage(1)?;
+        window_of_new(&mut world, "o-2", &[])?;
+        let version = world.store(SagaDefinition { steps: steps(reserve), ..retaining(HOUR) })?;
+        let careful = MigrateSaga { allow_repeats: false, shared_inbox: true, ..request(version, &["o-1", "o-2"]) };
+        let causes = Vec::from_iter(results(&mut world, &careful)?.into_iter().map(|result| result.cause));
+        assert_eq!(causes, [is_refused.then_some(MigrationCause::MayRepeat.into()), None]);
+        assert_eq!(results(&mut world, &request(version, &["o-1"]))?[0].cause, None);
     }
     Ok(())
 }
