@@ -120,8 +120,8 @@ impl Migration {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct MigrationAnnounced {
-    /// Whether the cluster was restored in the last 7 days. Its sagas are then in earlier states, so a selection by state can miss
-    /// those that the lost cluster had moved.
+    /// Whether the cluster was restored or recovered in the last 7 days. Its sagas are then in earlier states, so a selection by state
+    /// can miss those that the lost cluster had moved.
     pub recently_restored: bool,
 }
 

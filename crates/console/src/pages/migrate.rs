@@ -134,8 +134,8 @@ impl Migrating {
             && matches!(scope, Scope::Stuck(_))
             && admin.announce_migration(&Migration::new(&asked.definition, to).dry_run()).await?.recently_restored
         {
-            let text = "expected one saga or all: the cluster was restored in the last 7 days, so a group of stuck sagas can miss some \
-                        that the lost cluster had moved";
+            let text = "expected one saga or all: the cluster was restored or recovered in the last 7 days, so a group of stuck sagas \
+                        can miss some that the lost cluster had moved";
             return Err(Problem::Asked(text.to_owned()));
         }
         let carried =

@@ -41,6 +41,25 @@ pub(crate) struct Loss {
     pub until_ms: u64,
 }
 
+impl Loss {
+    /// The last loss of a state whose format had no list of them. Its beginning is unknown, and the oldest formats show its end only in
+    /// their numbers.
+    pub(crate) fn in_older_format(header: &Header) -> Option<Self> {
+        let until_ms = match header.restored_ms.max(header.doubt_until_ms) {
+            0 => has_restored_numbers(header).then(|| time_of(header.last_queue, limits::QUEUE_IDS_PER_MS))?,
+            noted_ms => noted_ms,
+        };
+        Some(Self { since_ms: 0, until_ms })
+    }
+}
+
+impl Header {
+    /// The time of the last loss, if that was a recovery.
+    pub(crate) fn recovered_ms(&self) -> Option<u64> {
+        self.losses.last().map(|loss| loss.until_ms).filter(|until_ms| *until_ms > self.doubt_until_ms)
+    }
+}
+
 /// The first log index after a loss of entries: greater than any that they can have had.
 pub fn next_after_loss(last: u64, step: u64) -> u64 {
     let passed = last.checked_div(step).unwrap_or_default();
@@ -109,8 +128,8 @@ fn renumber(view: &dyn View, now: Timestamp, restored_ms: u64) -> Result<Result<
     Ok(Ok(writes))
 }
 
-fn note_loss(header: &mut Header, until_ms: u64) {
-    let since_ms = header.cluster_ms;
+fn note_loss(header: &mut Header, now_ms: u64) {
+    let (since_ms, until_ms) = (header.cluster_ms, now_ms.max(header.cluster_ms));
     header.losses.retain(|loss| since_ms.saturating_sub(loss.until_ms) <= limits::SAGA_TIME_MAX_MS.saturating_mul(2));
     if let [.., last] = header.losses.as_mut_slice()
         && since_ms.saturating_sub(last.until_ms) <= limits::RESEND_MS

@@ -1,7 +1,6 @@
 //! How long the cluster has known the sagas of a definition. That is less than its newest version says if that version has raised the
 //! retention or the deadline, if sagas have moved to a version with a shorter retention, or if a definition was deleted.
 
-use crate::cluster::recovery::Loss;
 use crate::fault::Fault;
 use crate::feature::Feature;
 use crate::refs::SagaName;
@@ -81,11 +80,7 @@ impl DefinitionRecord {
             return;
         }
         let reach_ms = Lifetime::of(newest).total_ms().max(limits::RESEND_MS);
-        // A restore below format 12 is not among the losses.
-        let last = Loss { since_ms: header.lost_since_ms, until_ms: header.restored_ms.max(header.doubt_until_ms) };
-        let unlisted = Some(last).filter(|last| last.until_ms != 0 && header.losses.is_empty());
-        let losses = header.losses.iter().copied().chain(unlisted);
-        let in_reach = losses.filter(|loss| header.cluster_ms <= loss.until_ms.saturating_add(reach_ms));
+        let in_reach = header.losses.iter().filter(|loss| header.cluster_ms <= loss.until_ms.saturating_add(reach_ms));
         let lost_since_ms = in_reach.map(|loss| loss.since_ms).fold(before_ms, u64::min);
         let lifetime = self.shorter_lifetime(txn, newest).map_or(lifetime, |known| known.lifetime.shortest(lifetime));
         self.shorter = Some(ShorterLifetime { before_ms, lost_since_ms, lifetime });

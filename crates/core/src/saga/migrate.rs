@@ -256,7 +256,7 @@ impl Move {
         // After the refusals that last, and before those that the answer of a worker can lift.
         follow::check_leases(txn, saga, &versions)?;
         // The operator cannot speak for the workers of an earlier cluster.
-        let is_shared = command.shared_inbox && !progress.may_have_lost_work && !progress.is_recovered;
+        let is_shared = command.shared_inbox && !progress.may_have_lost_work;
         let workers = Workers::after_move(saga, &versions, &progress, is_shared);
         let unreachable = undos::unreachable_attempts(saga, &versions, &progress, &workers)?;
         undos::check(saga, &versions, &progress, &unreachable)?;

@@ -202,7 +202,11 @@ impl Header {
     /// Notes that the state has what a request of this format may have written.
     pub(crate) fn use_format(&mut self, of_request: u32) {
         let had_fair_timers = self.has(Feature::FairTimers);
+        let had_losses = self.has(Feature::RestoredMoments);
         self.format = self.format.max(state_format(of_request));
+        if self.has(Feature::RestoredMoments) && !had_losses {
+            self.losses.extend(Loss::in_older_format(self));
+        }
         if self.busy_rates_after_ms == 0 && self.has(Feature::BusyRates) {
             self.busy_rates_after_ms = self.cluster_ms;
         }

@@ -88,9 +88,9 @@ pub(super) fn note_target(txn: &mut Txn<'_>, name: &SagaName, version: u32, targ
     Ok(())
 }
 
-/// Whether the work that a restore has lost may still be resent.
+/// Whether the work that a restore or a recovery has lost may still be resent.
 pub(super) fn is_recently_restored(txn: &Txn<'_>) -> bool {
-    let until_ms = txn.header.doubt_until_ms;
+    let until_ms = txn.header.recovered_ms().unwrap_or(txn.header.doubt_until_ms);
     until_ms != 0 && txn.header.cluster_ms <= until_ms.saturating_add(limits::RESEND_MS)
 }
 

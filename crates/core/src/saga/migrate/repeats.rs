@@ -69,8 +69,8 @@ fn moved_work(
     }
     let doubt = if found.is_empty() {
         "that work may have been done before the restore, by a worker or by hand; check your records"
-    } else if progress.may_have_lost_work || progress.is_recovered {
-        "a worker of the old queue may have done that work, and after a loss of work a shared inbox does not count, so even `no_effect` \
+    } else if progress.may_have_lost_work {
+        "a worker of the old queue may have done that work, and after a restore a shared inbox does not count, so even `no_effect` \
          from the new one would end a step as unknown; complete by hand what the old one has done"
     } else if found.iter().all(|(_, undo)| *undo) {
         "a worker of the old queue may have done that work; unless the inbox is shared, complete by hand what it has done"
@@ -114,7 +114,8 @@ fn lost_in_recovery(versions: &Versions, changes: &ChangesSinceRestore) -> Doubt
     let mut names = Vec::new();
     record::add_names(&mut names, changes.steps.iter().chain(other_undos));
     record::list_names(&names).zip(names.first()).map(|(all, first)| {
-        let doubt = "the recovery may have lost work on that step or its undo; check with their workers";
+        let doubt = "the recovery may have lost work on that step or its undo, so even `no_effect` from a new queue would end it as \
+                     unknown; check with their workers";
         (first.clone(), format!("the target or a version since the recovery changes {all}, and {doubt}"))
     })
 }

@@ -122,8 +122,8 @@ impl Migrate {
         if can_miss && admin.announce_migration(&migration.clone().dry_run()).await?.recently_restored {
             return Err(Failure::new(
                 Exit::Conflict,
-                "expected --all, --from or ids: the cluster was restored in the last 7 days, so a filter can miss sagas that the lost \
-                 cluster had moved",
+                "expected --all, --from or ids: the cluster was restored or recovered in the last 7 days, so a filter can miss sagas that \
+                 the lost cluster had moved",
                 "if the target suits every saga, use --all or --from; otherwise name the ids: for a lost migration those in your records, \
                  and for a new one those that `rail saga ls` or `rail saga stuck` lists",
             ));

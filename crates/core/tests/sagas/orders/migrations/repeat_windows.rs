@@ -81,7 +81,7 @@ fn a_raise_after_two_losses_reaches_the_first() -> Done {
 }
 
 #[test]
-fn a_saga_from_before_a_recovery_changes_its_workers_only_if_repeats_are_allowed() -> Done {
+fn a_saga_that_a_recovery_may_have_set_back_changes_its_workers_only_if_repeats_are_allowed() -> Done {
     let steps = |reserve| vec![plain("pay"), reserve, plain("wrap"), pivot()];
     let with_status = SagaStep { status: "RESERVED".into(), ..plain("reserve") };
     for (reserve, is_refused) in [
@@ -92,13 +92,42 @@ fn a_saga_from_before_a_recovery_changes_its_workers_only_if_repeats_are_allowed
         let mut world = old_cluster()?;
         window_of_new(&mut world, "o-1", &[])?;
         recover(&mut world)?;
-        world.outage(1)?;
+        world.outage(DAY)?;
         window_of_new(&mut world, "o-2", &[])?;
+        world.outage(7 * DAY)?;
+        window_of_new(&mut world, "o-3", &[])?;
         let version = world.store(SagaDefinition { steps: steps(reserve), ..retaining(HOUR) })?;
-        let careful = MigrateSaga { allow_repeats: false, shared_inbox: true, ..request(version, &["o-1", "o-2"]) };
+        let careful =
+            MigrateSaga { allow_repeats: false, shared_inbox: true, ..request(version, &["o-1", "o-2", "o-3"]) };
         let causes = Vec::from_iter(results(&mut world, &careful)?.into_iter().map(|result| result.cause));
-        assert_eq!(causes, [is_refused.then_some(MigrationCause::MayRepeat.into()), None]);
+        let cause = is_refused.then_some(MigrationCause::MayRepeat.into());
+        assert_eq!(causes, [cause, cause, None]);
         assert_eq!(results(&mut world, &request(version, &["o-1"]))?[0].cause, None);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_recovery_counts_in_any_format_and_with_a_slow_clock() -> Done {
+    for (format, behind_ms) in [(10, 0), (11, 0), (12, 0), (12, 30_000)] {
+        let mut world = World { is_modelled: false, ..World::in_format(UseFormat { format })? };
+        world.outage(1_800_000_000_000_u64.saturating_sub(world.now.cluster))?;
+        define(&mut world, retaining(HOUR))?;
+        start(&mut world, ORDER)?;
+        let writes =
+            start_numbers(&world.view, Timestamp(world.now.cluster - behind_ms)).map_err(|fault| fault.to_string())?;
+        world.view.commit(&writes.map_err(|error| format!("{error:?}"))?);
+        world.play(Command::UseFormat(UseFormat { format: 12 }))?.map_err(|refusal| format!("{refusal:?}"))?;
+        let mut target = retaining(HOUR);
+        target.steps[0].queue = "charge".into();
+        let careful = MigrateSaga { allow_repeats: false, ..request(world.store(target)?, &["o-1"]) };
+        let Ok(Answered::SagasMigrated(migrated)) = world.play(Command::MigrateSaga(careful))? else {
+            return Err("expected the results of a migration".into());
+        };
+        assert_eq!(
+            (migrated.results[0].cause, migrated.recently_restored),
+            (Some(MigrationCause::MayRepeat.into()), true)
+        );
     }
     Ok(())
 }
