@@ -54,9 +54,10 @@ impl Loss {
 }
 
 impl Header {
-    /// The time of the last loss, if that was a recovery.
+    /// The time of the last recovery.
     pub(crate) fn recovered_ms(&self) -> Option<u64> {
-        self.losses.last().map(|loss| loss.until_ms).filter(|until_ms| *until_ms > self.doubt_until_ms)
+        let last_loss = self.losses.last().map(|loss| loss.until_ms);
+        last_loss.filter(|until_ms| *until_ms > self.doubt_until_ms).or(self.earlier_recovery_ms)
     }
 }
 
@@ -130,6 +131,7 @@ fn renumber(view: &dyn View, now: Timestamp, restored_ms: u64) -> Result<Result<
 
 fn note_loss(header: &mut Header, now_ms: u64) {
     let (since_ms, until_ms) = (header.cluster_ms, now_ms.max(header.cluster_ms));
+    header.earlier_recovery_ms = header.recovered_ms();
     header.losses.retain(|loss| since_ms.saturating_sub(loss.until_ms) <= limits::SAGA_TIME_MAX_MS.saturating_mul(2));
     if let [.., last] = header.losses.as_mut_slice()
         && since_ms.saturating_sub(last.until_ms) <= limits::RESEND_MS

@@ -177,6 +177,9 @@ pub(crate) struct Header {
     /// When a definition of sagas was last deleted; 0: none was, in a format that notes this.
     #[prost(uint64, tag = "98")]
     pub saga_deleted_ms: u64,
+    /// The time of the last recovery before the last loss. Read it through [`Self::recovered_ms`].
+    #[prost(uint64, optional, tag = "99")]
+    pub earlier_recovery_ms: Option<u64>,
 }
 
 /// The format of a state that has seen entries of this format.

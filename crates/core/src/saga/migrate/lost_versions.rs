@@ -50,6 +50,12 @@ impl ChangesSinceRestore {
         let other_undo = all.without(versions.changed(|old, new| old.undo == new.undo));
         record::add_names(&mut self.late_steps, names(&source.definition, replaced.filter(is_late)));
         record::add_names(&mut self.moved_undos, names(&source.definition, other_undo.filter(loses_undo)));
+        // That event's subscribers do work for a cancelled order, as an undo's worker does.
+        if cancel_topic(&source.definition) != cancel_topic(&target.definition) {
+            let field = "cancelled.publish".to_owned();
+            record::add_names(&mut self.steps, [&field]);
+            record::add_names(&mut self.moved_undos, [&field]);
+        }
         self
     }
 }
@@ -90,7 +96,7 @@ pub(super) fn note_target(txn: &mut Txn<'_>, name: &SagaName, version: u32, targ
 
 /// Whether the work that a restore or a recovery has lost may still be resent.
 pub(super) fn is_recently_restored(txn: &Txn<'_>) -> bool {
-    let until_ms = txn.header.recovered_ms().unwrap_or(txn.header.doubt_until_ms);
+    let until_ms = txn.header.recovered_ms().unwrap_or(0).max(txn.header.doubt_until_ms);
     until_ms != 0 && txn.header.cluster_ms <= until_ms.saturating_add(limits::RESEND_MS)
 }
 
@@ -108,13 +114,36 @@ fn note(txn: &Txn<'_>, known: &mut DefinitionRecord, versions: &Versions, mut ne
     known.changes = Some(ChangesSinceRestore { lost_since_ms, new_undos, ..known.changes(txn).with(versions) });
 }
 
-/// The steps of the source that the target lacks, or that differ there in who does them, whether they run, or when.
+/// The steps of the source that the target lacks, or that differ there in who does them, who hears of them, whether they run, or when.
 fn replaced(versions: &Versions) -> Steps {
     let Versions { source, target, numbers } = versions;
     let is_same = |old: &SagaStep, new: &SagaStep| {
-        (old.kind(), &old.queue, &old.when, &old.each) == (new.kind(), &new.queue, &new.when, &new.each)
-            && (old.pivot, old.optional) == (new.pivot, new.optional)
-            && (old.undo == new.undo || old.undo.is_empty())
+        let SagaStep {
+            queue,
+            when,
+            each,
+            publish,
+            pivot,
+            optional,
+            undo,
+            // Compared through the kind and the graph.
+            signal: _,
+            after: _,
+            parent: _,
+            // These choose no worker.
+            name: _,
+            status: _,
+            window_ms: _,
+            wait_ms: _,
+            wait_until: _,
+            retry: _,
+            done_on: _,
+            fail_on: _,
+            key: _,
+        } = old;
+        (old.kind(), queue, when, each, publish) == (new.kind(), &new.queue, &new.when, &new.each, &new.publish)
+            && (*pivot, *optional) == (new.pivot, new.optional)
+            && (*undo == new.undo || undo.is_empty())
     };
     let all = Steps::first(source.definition.steps.len());
     let shared = numbers.steps(all);
@@ -123,6 +152,10 @@ fn replaced(versions: &Versions) -> Steps {
         numbers.step(step).is_some_and(|number| target.graph.visible_to(number) & shared == before)
     };
     all.without(versions.changed(is_same).filter(keeps_place))
+}
+
+fn cancel_topic(definition: &SagaDefinition) -> &str {
+    definition.cancelled.as_ref().map_or("", |end| &end.publish)
 }
 
 fn names(definition: &SagaDefinition, steps: Steps) -> impl Iterator<Item = &String> {

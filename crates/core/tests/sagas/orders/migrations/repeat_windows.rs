@@ -133,6 +133,47 @@ fn a_recovery_counts_in_any_format_and_with_a_slow_clock() -> Done {
 }
 
 #[test]
+fn a_restore_does_not_end_the_doubt_of_a_recovery() -> Done {
+    let mut world = old_cluster()?;
+    recover(&mut world)?;
+    restore(&mut world)?;
+    world.outage(DAY)?;
+    window_of_new(&mut world, "o-1", &[])?;
+    let mut target = retaining(HOUR);
+    target.steps[1].queue = "stock".into();
+    let careful = MigrateSaga { allow_repeats: false, ..request(world.store(target)?, &["o-1"]) };
+    assert_eq!(results(&mut world, &careful)?[0].cause, Some(MigrationCause::MayRepeat.into()));
+    Ok(())
+}
+
+#[test]
+fn an_event_that_may_be_lost_changes_its_topic_only_after_an_operator_has_looked() -> Done {
+    let edits: [fn(&mut SagaDefinition); 2] = [
+        |target| target.steps[3].publish = "shipped".into(),
+        |target| target.cancelled.get_or_insert_default().publish = "credits".into(),
+    ];
+    for (edit, is_restore) in edits.into_iter().flat_map(|edit| [(edit, false), (edit, true)]) {
+        let mut world = old_cluster()?;
+        start(&mut world, ORDER)?;
+        if is_restore {
+            restore(&mut world)?
+        } else {
+            recover(&mut world)?
+        };
+        let mut target = retaining(HOUR);
+        edit(&mut target);
+        let allowed = request(world.store(target)?, &["o-1"]);
+        if !is_restore {
+            let careful = MigrateSaga { allow_repeats: false, ..allowed.clone() };
+            assert_eq!(results(&mut world, &careful)?[0].cause, Some(MigrationCause::MayRepeat.into()));
+        }
+        let result = results(&mut world, &allowed)?.remove(0);
+        assert_eq!((result.outcome(), result.halted), (MigrationOutcome::Migrated, is_restore));
+    }
+    Ok(())
+}
+
+#[test]
 fn a_resent_start_reaches_what_the_restored_state_knew() -> Done {
     let mut world = old_cluster()?;
     let moment = restore(&mut world)?;
