@@ -313,7 +313,8 @@ pub enum MigrationCause {
     Leased,
     /// An open step was attempted without an answer, and both its queue and its undo change.
     Attempted,
-    /// A step or an undo has another queue, and a worker of the old one may have done it: see [`Migration::allow_repeats`].
+    /// A step or an undo has another queue, and a worker of the old one may have done it; or a restore or a recovery may have lost
+    /// work of the saga: see [`Migration::allow_repeats`].
     MayRepeat,
     /// The target's pauses last beyond the saga's deadline.
     PastDeadline,

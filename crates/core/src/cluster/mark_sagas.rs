@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::cluster::recovery::Loss;
 use crate::fault::Fault;
 use crate::feature::Feature;
 use crate::keys::{self, Tag};
@@ -49,7 +50,10 @@ pub fn mark_sagas(view: &dyn View, from: &[u8], limit: usize, now: Timestamp) ->
     // Soon after an earlier restore, what that has lost may not have been resent yet.
     let is_settled = txn.header.doubt_until_ms.saturating_add(limits::RESEND_MS) < txn.header.cluster_ms;
     if is_settled && txn.header.has(Feature::RestoredMoments) {
-        txn.header.lost_since_ms = txn.header.cluster_ms;
+        // The same holds for a recovery.
+        let is_recent = |loss: &&Loss| txn.header.cluster_ms <= loss.until_ms.saturating_add(limits::RESEND_MS);
+        let recent = txn.header.losses.last().filter(is_recent);
+        txn.header.lost_since_ms = recent.map_or(txn.header.cluster_ms, Loss::beginning_ms);
     }
     txn.header.doubt_until_ms = now.0.max(txn.header.cluster_ms);
     let (first, end) = keys::space(Tag::SagaPhase);

@@ -42,6 +42,11 @@ pub(crate) struct Loss {
 }
 
 impl Loss {
+    /// Its beginning, for a field in which 0 means that nothing was lost.
+    pub(crate) fn beginning_ms(&self) -> u64 {
+        self.since_ms.max(1)
+    }
+
     /// The last loss of a state whose format had no list of them. Its beginning is unknown, and the oldest formats show its end only in
     /// their numbers.
     pub(crate) fn in_older_format(header: &Header) -> Option<Self> {

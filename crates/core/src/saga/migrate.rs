@@ -7,6 +7,8 @@
 mod branches;
 mod check;
 mod deadline;
+mod edits;
+mod events;
 mod follow;
 mod foresight;
 mod future;
@@ -73,7 +75,8 @@ pub struct MigrateSaga {
     /// Who asks, for the timelines; at most 512 bytes. Empty: the server has no access file.
     #[prost(string, tag = "6")]
     pub identity: String,
-    /// Whether a step or an undo may change its queue although a worker of the old one may have done it.
+    /// Whether a step or an undo may change its queue although a worker of the old one may have done it, and whether a saga
+    /// that may have lost work follows any change but that of `search`.
     #[prost(bool, tag = "7")]
     pub allow_repeats: bool,
     /// Whether the target may differ both in what the saga has done and in what it has yet to do.

@@ -54,7 +54,7 @@ impl Risk {
         let (before, after, harm) = match self {
             Self::Repeats => (
                 "First find out whether the work that could repeat is already done.",
-                "This includes work that a worker of an old queue may have done.",
+                "This includes work that a worker of an old queue, or a lost cluster, may have done.",
                 "The new queue's worker does that work again. Its no_effect ends a step as unknown, which can cancel the saga.",
             ),
             Self::SharedInbox => (

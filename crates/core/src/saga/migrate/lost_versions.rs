@@ -1,9 +1,10 @@
 //! The lost cluster may have run a saga in any version since the restored moment. The restored cluster's decisions are no evidence of
-//! the lost cluster's. So a definition notes how those versions differ. A saga that is migrated or resent halts for any
-//! such difference, whatever its own progress. One that can no longer halt is [refused](super::repeats).
+//! the lost cluster's. So a definition notes how those versions differ. Any difference [refuses](super::repeats) a migration, whatever
+//! the saga's own progress. A saga that moves all the same, or whose start is resent, halts if a step was added or replaced.
 
-use super::{Versions, record};
-use crate::cluster::recovery::has_restored_numbers;
+use super::edits::Edits;
+use super::{Versions, events, record};
+use crate::cluster::recovery::{Loss, has_restored_numbers};
 use crate::fault::{Error, Fault};
 use crate::feature::Feature;
 use crate::refs::SagaName;
@@ -19,7 +20,7 @@ use crate::{keys, limits};
 /// What the versions of a definition have changed since a restore.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(crate) struct ChangesSinceRestore {
-    /// The header's `lost_since_ms` at that time. If it has another now, the restored state had all these versions.
+    /// The beginning of the last loss at that time. If the header's `lost_since_ms` is later, the restored state had all these versions.
     #[prost(uint64, tag = "1")]
     lost_since_ms: u64,
     /// The names of the first steps that were added or replaced.
@@ -28,12 +29,9 @@ pub(crate) struct ChangesSinceRestore {
     /// The steps of the newest version whose undo one of the others lacked.
     #[prost(uint32, tag = "3")]
     new_undos: u32,
-    /// The names of the first steps after the pivot that were replaced.
-    #[prost(string, repeated, tag = "4")]
-    pub(super) late_steps: Vec<String>,
-    /// The names of the first steps that lost their undo's queue.
-    #[prost(string, repeated, tag = "5")]
-    pub(super) moved_undos: Vec<String>,
+    /// All differences.
+    #[prost(message, required, tag = "7")]
+    pub(super) edits: Edits,
 }
 
 impl ChangesSinceRestore {
@@ -41,21 +39,11 @@ impl ChangesSinceRestore {
     pub(super) fn with(mut self, versions: &Versions) -> Self {
         let Versions { source, target, numbers } = versions;
         let all = Steps::first(source.definition.steps.len());
-        let replaced = replaced(versions);
         let added = Steps::first(target.definition.steps.len()).without(numbers.steps(all));
-        record::add_names(&mut self.steps, names(&source.definition, replaced).chain(names(&target.definition, added)));
-
-        let is_late = |step| source.graph.is_after_pivot(step);
-        let loses_undo = |step| source.definition.step(step).is_some_and(|old| !old.undo.is_empty());
-        let other_undo = all.without(versions.changed(|old, new| old.undo == new.undo));
-        record::add_names(&mut self.late_steps, names(&source.definition, replaced.filter(is_late)));
-        record::add_names(&mut self.moved_undos, names(&source.definition, other_undo.filter(loses_undo)));
-        // That event's subscribers do work for a cancelled order, as an undo's worker does.
-        if cancel_topic(&source.definition) != cancel_topic(&target.definition) {
-            let field = "cancelled.publish".to_owned();
-            record::add_names(&mut self.steps, [&field]);
-            record::add_names(&mut self.moved_undos, [&field]);
-        }
+        record::add_names(&mut self.steps, names(&source.definition, replaced(versions)));
+        record::add_names(&mut self.steps, names(&target.definition, added));
+        record::add_names(&mut self.steps, &events::changed(&source.definition, &target.definition));
+        self.edits.add(&source.definition, &target.definition);
         self
     }
 }
@@ -63,7 +51,7 @@ impl ChangesSinceRestore {
 impl DefinitionRecord {
     /// What has changed since the last restore.
     pub(crate) fn changes(&self, txn: &Txn<'_>) -> ChangesSinceRestore {
-        self.changes.clone().filter(|changes| changes.lost_since_ms == txn.header.lost_since_ms).unwrap_or_default()
+        self.changes.clone().filter(|changes| changes.lost_since_ms >= txn.header.lost_since_ms).unwrap_or_default()
     }
 }
 
@@ -110,11 +98,11 @@ fn note(txn: &Txn<'_>, known: &mut DefinitionRecord, versions: &Versions, mut ne
     let kept = versions.numbers.steps(versions.changed(|old, new| old.undo == new.undo));
     let has_undo = |step| newest.step(step).is_some_and(|step| !step.undo.is_empty());
     add(&mut new_undos, Steps::first(newest.steps.len()).without(kept).filter(has_undo));
-    let lost_since_ms = txn.header.lost_since_ms;
+    let lost_since_ms = txn.header.lost_since_ms.max(txn.header.losses.last().map_or(0, Loss::beginning_ms));
     known.changes = Some(ChangesSinceRestore { lost_since_ms, new_undos, ..known.changes(txn).with(versions) });
 }
 
-/// The steps of the source that the target lacks, or that differ there in who does them, who hears of them, whether they run, or when.
+/// The steps of the source that the target lacks, or that differ there in who does them, whether they run, or when.
 fn replaced(versions: &Versions) -> Steps {
     let Versions { source, target, numbers } = versions;
     let is_same = |old: &SagaStep, new: &SagaStep| {
@@ -122,7 +110,6 @@ fn replaced(versions: &Versions) -> Steps {
             queue,
             when,
             each,
-            publish,
             pivot,
             optional,
             undo,
@@ -130,9 +117,11 @@ fn replaced(versions: &Versions) -> Steps {
             signal: _,
             after: _,
             parent: _,
+            // Compared as events.
+            publish: _,
+            status: _,
             // These choose no worker.
             name: _,
-            status: _,
             window_ms: _,
             wait_ms: _,
             wait_until: _,
@@ -141,7 +130,7 @@ fn replaced(versions: &Versions) -> Steps {
             fail_on: _,
             key: _,
         } = old;
-        (old.kind(), queue, when, each, publish) == (new.kind(), &new.queue, &new.when, &new.each, &new.publish)
+        (old.kind(), queue, when, each) == (new.kind(), &new.queue, &new.when, &new.each)
             && (*pivot, *optional) == (new.pivot, new.optional)
             && (*undo == new.undo || undo.is_empty())
     };
@@ -152,10 +141,6 @@ fn replaced(versions: &Versions) -> Steps {
         numbers.step(step).is_some_and(|number| target.graph.visible_to(number) & shared == before)
     };
     all.without(versions.changed(is_same).filter(keeps_place))
-}
-
-fn cancel_topic(definition: &SagaDefinition) -> &str {
-    definition.cancelled.as_ref().map_or("", |end| &end.publish)
 }
 
 fn names(definition: &SagaDefinition, steps: Steps) -> impl Iterator<Item = &String> {

@@ -6,7 +6,7 @@ use super::foresight::reads_otherwise;
 use super::progress::Progress;
 use super::renumber::Numbers;
 use super::workers::Workers;
-use super::{missed, undos};
+use super::{events, missed, undos};
 use crate::saga::at::{At, Item};
 use crate::saga::definition::SagaStep;
 use crate::saga::instance::{Instance, SagaRecord, add};
@@ -248,6 +248,7 @@ pub(super) fn list_names(names: &[String]) -> Option<String> {
     let first = names.iter().take(NAMED_STEPS).map(String::as_str).collect::<Vec<_>>().join(", ");
     match names.len() {
         0 => None,
+        1 if first == events::CANCELLED => Some(first),
         1 => Some(format!("step {first}")),
         2..=NAMED_STEPS => Some(format!("steps {first}")),
         _ => Some(format!("steps {first} and others")),

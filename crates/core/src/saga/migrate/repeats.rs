@@ -1,18 +1,15 @@
 //! Work that a worker of the old queue may have done. The new queue's worker may have another inbox, and would do it again.
 
+use super::Versions;
 use super::lost_versions::ChangesSinceRestore;
 use super::progress::Progress;
 use super::result::MigrationCause::MayRepeat;
 use super::result::Stop;
 use super::undos::Unreachable;
 use super::workers::Workers;
-use super::{Versions, record};
 use crate::fault::Fault;
-use crate::query::SagaPhase;
-use crate::saga::at::At;
 use crate::saga::instance::{Instance, OpenStep};
 use crate::saga::message;
-use crate::saga::steps::Steps;
 use crate::state::Txn;
 
 /// How many steps and undos a refusal names.
@@ -41,8 +38,8 @@ pub(super) fn check(
 ) -> Result<(), Stop> {
     let unreachable =
         attempts.unreachable.iter().map(|attempt| (attempt.step.clone(), format!("{}; {UNREACHABLE}", attempt.text)));
-    let lost = if progress.is_recovered { lost_in_recovery(versions, changes) } else { other_versions(saga, changes)? };
-    let doubts = moved_work(txn, saga, versions, progress, attempts)?.into_iter().chain(lost);
+    let doubts =
+        moved_work(txn, saga, versions, progress, attempts)?.into_iter().chain(other_versions(progress, changes));
     let (steps, texts): (Vec<_>, Vec<_>) = doubts.chain(unreachable).unzip();
     match steps.first() {
         Some(step) => Err(MayRepeat.at(step, format!("{}, and then allow repeats", texts.join("; also, ")))),
@@ -67,9 +64,7 @@ fn moved_work(
             found.push((open.at(), open.undo));
         }
     }
-    let doubt = if found.is_empty() {
-        "that work may have been done before the restore, by a worker or by hand; check your records"
-    } else if progress.may_have_lost_work {
+    let doubt = if progress.may_have_lost_work {
         "a worker of the old queue may have done that work, and after a restore a shared inbox does not count, so even `no_effect` \
          from the new one would end a step as unknown; complete by hand what the old one has done"
     } else if found.iter().all(|(_, undo)| *undo) {
@@ -78,10 +73,6 @@ fn moved_work(
         "a worker of the old queue may have done that work, so even `no_effect` from the new one would end a step as unknown, which \
          can cancel the saga or make it stuck; unless the inbox is shared, complete by hand what the old one has done"
     };
-    // A gained undo counts: the earlier cluster may have ended the saga without it, and someone may have made up for that.
-    let new_undos = versions.changed(|old, new| old.undo != new.undo && !new.undo.is_empty());
-    let lost = (new_undos & lost_undos(saga, progress)?).iter().map(|step| (At::from(step), true));
-    found.extend(Vec::from_iter(lost.filter(|lost| !found.contains(lost))));
     let Some((first, _)) = found.first() else { return Ok(None) };
     let mut names = Vec::new();
     for (at, undo) in found.iter().take(NAMED) {
@@ -92,32 +83,15 @@ fn moved_work(
     Ok(Some((saga.step(first.step)?.name.clone(), format!("{names}{more} would go to a new queue, but {doubt}"))))
 }
 
-/// The work that an earlier cluster may have done in another version, and that no halt would hold back.
-fn other_versions(saga: &Instance, changes: &ChangesSinceRestore) -> Result<Doubt, Fault> {
-    let is_running = saga.phase()? == SagaPhase::Running;
-    let late_steps = changes.late_steps.iter().filter(|_| is_running && !saga.can_still_prove());
-    let moved_undos = changes.moved_undos.iter().filter(|_| !is_running || !saga.has_passed_pivot());
-    let mut names = Vec::new();
-    record::add_names(&mut names, late_steps.chain(moved_undos));
-    Ok(record::list_names(&names).zip(names.first()).map(|(all, first)| {
-        let doubt = "the lost cluster may have done that work in another version; check your records";
-        (first.clone(), format!("the target or a version since the restore changes {all}, and {doubt}"))
-    }))
-}
-
-/// The steps that differ between the versions, if a recovery may have lost any progress of the saga.
-fn lost_in_recovery(versions: &Versions, changes: &ChangesSinceRestore) -> Doubt {
-    // A gained undo counts: the saga may have ended without it, and someone may have made up for that.
-    let other_undos = versions.changed(|old, new| old.undo != new.undo);
-    let other_undos =
-        other_undos.iter().filter_map(|step| versions.source.definition.step(step)).map(|step| &step.name);
-    let mut names = Vec::new();
-    record::add_names(&mut names, changes.steps.iter().chain(other_undos));
-    record::list_names(&names).zip(names.first()).map(|(all, first)| {
-        let doubt = "the recovery may have lost work on that step or its undo, so even `no_effect` from a new queue would end it as \
-                     unknown; check with their workers";
-        (first.clone(), format!("the target or a version since the recovery changes {all}, and {doubt}"))
-    })
+/// What differs between the versions in which a restore or a recovery may have lost work of the saga. Nothing shows how far the
+/// saga had come, so any difference may contradict that work.
+fn other_versions(progress: &Progress, changes: &ChangesSinceRestore) -> Doubt {
+    let (edits, loss) = (changes.edits.describe()?, if progress.is_recovered { "recovery" } else { "restore" });
+    let text = format!(
+        "the target or a version since the {loss} changes {edits}, and the saga may have gone further in another version, or been \
+         repaid by hand, before the {loss}; check your records"
+    );
+    Some((changes.edits.steps.first().cloned().unwrap_or_default(), text))
 }
 
 /// Whether the worker of the new queue knows all attempts at an open step or undo.
@@ -139,18 +113,4 @@ fn may_be_done(txn: &mut Txn<'_>, saga: &Instance, open: &OpenStep) -> Result<bo
     };
     let found = open.message.map(|place| message::look(txn, &place)).transpose()?;
     Ok(has_had_other_message || found.is_some_and(|found| found.was_seen()))
-}
-
-/// The steps whose undo the saga may yet send, and an earlier cluster may have run.
-fn lost_undos(saga: &Instance, progress: &Progress) -> Result<Steps, Fault> {
-    if !progress.may_have_lost_work {
-        return Ok(Steps::NONE);
-    }
-    if saga.phase()? == SagaPhase::Compensating || !saga.has_passed_pivot() {
-        // That cluster may have reached any step, however far this one has come.
-        let marks = saga.record.marks();
-        return Ok(Steps::first(saga.definition.steps.len()).without(marks.undone | marks.given_up));
-    }
-    let open: Steps = saga.record.open.iter().filter(|open| open.undo).map(|open| open.step).collect();
-    Ok(open | progress.unsettled(saga))
 }

@@ -38,7 +38,8 @@ pub(super) struct Migrate {
     #[arg(long)]
     dry_run: bool,
     /// Also move sagas with a step or an undo that changes its queue, although a worker of the old queue may have done it. The new
-    /// worker does it again, and its `no_effect` ends a step as unknown, which can cancel the saga
+    /// worker does it again, and its `no_effect` ends a step as unknown, which can cancel the saga. After a restore or a recovery,
+    /// any change but that of `search` needs this for the sagas that may have lost work
     #[arg(long)]
     allow_repeats: bool,
     /// The old and the new workers of each changed step and of its undo share an inbox, as when queues are only renamed. Attempted

@@ -62,7 +62,7 @@ fn an_event_that_a_migration_adds_to_a_running_pause_halts_too() -> Done {
     let mut world = restored(vec![without_undo(pay()), pause(), plain("pack")])?;
     moves(&mut world, vec![without_undo(pay()), announced(pause()), plain("pack")])?;
     world.pass(6_000)?;
-    assert_eq!(info(&world)?.halted_by, Some(HaltCause::Unproven));
+    assert_eq!(info(&world)?.halted_by, Some(HaltCause::Migrated));
     is_empty(&world, "news");
     Ok(())
 }

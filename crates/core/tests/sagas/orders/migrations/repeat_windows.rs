@@ -84,11 +84,7 @@ fn a_raise_after_two_losses_reaches_the_first() -> Done {
 fn a_saga_that_a_recovery_may_have_set_back_changes_its_workers_only_if_repeats_are_allowed() -> Done {
     let steps = |reserve| vec![plain("pay"), reserve, plain("wrap"), pivot()];
     let with_status = SagaStep { status: "RESERVED".into(), ..plain("reserve") };
-    for (reserve, is_refused) in [
-        (in_queue("stock", plain("reserve")), true),
-        (undone_in("release", plain("reserve")), true),
-        (with_status, false),
-    ] {
+    for reserve in [in_queue("stock", plain("reserve")), undone_in("release", plain("reserve")), with_status] {
         let mut world = old_cluster()?;
         window_of_new(&mut world, "o-1", &[])?;
         recover(&mut world)?;
@@ -100,7 +96,7 @@ fn a_saga_that_a_recovery_may_have_set_back_changes_its_workers_only_if_repeats_
         let careful =
             MigrateSaga { allow_repeats: false, shared_inbox: true, ..request(version, &["o-1", "o-2", "o-3"]) };
         let causes = Vec::from_iter(results(&mut world, &careful)?.into_iter().map(|result| result.cause));
-        let cause = is_refused.then_some(MigrationCause::MayRepeat.into());
+        let cause = Some(MigrationCause::MayRepeat.into());
         assert_eq!(causes, [cause, cause, None]);
         assert_eq!(results(&mut world, &request(version, &["o-1"]))?[0].cause, None);
     }
@@ -147,28 +143,82 @@ fn a_restore_does_not_end_the_doubt_of_a_recovery() -> Done {
 }
 
 #[test]
-fn an_event_that_may_be_lost_changes_its_topic_only_after_an_operator_has_looked() -> Done {
-    let edits: [fn(&mut SagaDefinition); 2] = [
-        |target| target.steps[3].publish = "shipped".into(),
-        |target| target.cancelled.get_or_insert_default().publish = "credits".into(),
-    ];
-    for (edit, is_restore) in edits.into_iter().flat_map(|edit| [(edit, false), (edit, true)]) {
+fn a_restore_keeps_the_versions_since_a_recent_recovery() -> Done {
+    for (days, is_remembered) in [(1, true), (8, false)] {
         let mut world = old_cluster()?;
-        start(&mut world, ORDER)?;
-        if is_restore {
-            restore(&mut world)?
-        } else {
-            recover(&mut world)?
-        };
+        recover(&mut world)?;
         let mut target = retaining(HOUR);
-        edit(&mut target);
-        let allowed = request(world.store(target)?, &["o-1"]);
-        if !is_restore {
-            let careful = MigrateSaga { allow_repeats: false, ..allowed.clone() };
-            assert_eq!(results(&mut world, &careful)?[0].cause, Some(MigrationCause::MayRepeat.into()));
+        target.steps[1].queue = "stock".into();
+        world.store(target)?;
+        world.outage(days * DAY)?;
+        restore(&mut world)?;
+        let headers = [(RESENT_HEADER.to_owned(), "true".to_owned())].into();
+        let start = SagaVerb::Start(StartSaga { input: ORDER.into(), headers, ..StartSaga::default() });
+        let change = SagaChange { saga: Some(key("o-1")), verb: Some(start) };
+        world.play(commit(vec![change], vec![], true))?.map_err(|refusal| format!("{refusal:?}"))?;
+        assert_eq!(work_off(&mut world, "pay")?.is_empty(), is_remembered, "only a halted saga sends no step");
+    }
+    Ok(())
+}
+
+#[test]
+fn after_a_loss_only_the_search_keys_change_without_allowing_repeats() -> Done {
+    let mut source = retaining(HOUR);
+    (source.steps[0].status, source.steps[3].status) = ("PAID".into(), "SHIPPED".into());
+    (source.steps[1].publish, source.steps[3].publish) = ("orders".into(), "orders".into());
+    let cancelled = source.cancelled.get_or_insert_default();
+    (cancelled.publish, cancelled.status) = ("orders".into(), "CANCELLED".into());
+    type Edit = fn(&mut SagaDefinition);
+    // Each with what the refusal names, and whether a restored saga halts once it has moved.
+    let edits: [(Edit, Option<&str>, bool); 14] = [
+        (|target| target.steps[1].publish = "reserved".into(), Some("step reserve"), true),
+        (|target| target.steps[2].publish = "orders".into(), Some("step wrap"), true),
+        (|target| target.steps[2].queue = "gifts".into(), Some("step wrap"), true),
+        (|target| target.steps[3].status = "POSTED".into(), Some("step confirm"), true),
+        // The event of the next step inherits it.
+        (|target| target.steps[0].status = "CHARGED".into(), Some("step pay"), true),
+        (|target| target.steps.swap(1, 2), Some("steps reserve, wrap"), true),
+        (|target| target.steps.insert(2, plain("weigh")), Some("step weigh"), true),
+        (|target| target.cancelled.get_or_insert_default().publish = "credits".into(), Some("`cancelled`"), true),
+        (|target| target.cancelled.get_or_insert_default().status = "REFUNDED".into(), Some("`cancelled`"), true),
+        (|target| target.steps[2].window_ms = HOUR, Some("step wrap"), false),
+        (|target| target.deadline_ms = 21 * DAY, Some("`deadline`"), false),
+        (|target| target.retention_ms = Some(DAY), Some("`retention`"), false),
+        (|target| target.review.get_or_insert_default().owner = "support".into(), Some("`review`"), false),
+        (|target| target.search = vec!["input.customer".into()], None, false),
+    ];
+    for (number, (edit, named, halts)) in edits.into_iter().enumerate() {
+        for is_restore in [true, false] {
+            let lose = if is_restore { restore } else { recover };
+            let mut world = old_cluster()?;
+            world.store(source.clone())?;
+            start(&mut world, ORDER)?;
+            lose(&mut world)?;
+            let mut target = source.clone();
+            edit(&mut target);
+            let allowed = request(world.store(target)?, &["o-1"]);
+            let mut result = results(&mut world, &MigrateSaga { allow_repeats: false, ..allowed.clone() })?.remove(0);
+            if let Some(named) = named {
+                assert_eq!(result.cause, Some(MigrationCause::MayRepeat.into()), "edit {number}");
+                assert!(result.text.contains(&format!("changes {named}, and")), "{}", result.text);
+                result = results(&mut world, &allowed)?.remove(0);
+            }
+            let expected = (MigrationOutcome::Migrated, halts && is_restore);
+            assert_eq!((result.outcome(), result.halted), expected, "edit {number}");
         }
-        let result = results(&mut world, &allowed)?.remove(0);
-        assert_eq!((result.outcome(), result.halted), (MigrationOutcome::Migrated, is_restore));
+    }
+    Ok(())
+}
+
+#[test]
+fn a_resent_start_reaches_a_recovery_shortly_before_the_restore() -> Done {
+    for (days, is_reached) in [(1, true), (8, false)] {
+        let mut world = old_cluster()?;
+        let recovered = recover(&mut world)?;
+        world.outage(days * DAY)?;
+        let restored = restore(&mut world)?;
+        let since = window_of_new(&mut world, "o-1", &[RESENT_HEADER])?.map(|ends| ends.0);
+        assert_eq!(since, Some(if is_reached { recovered } else { restored } - 20 * DAY - HOUR));
     }
     Ok(())
 }

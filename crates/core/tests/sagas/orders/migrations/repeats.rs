@@ -89,7 +89,7 @@ fn a_step_that_was_rejected_at_once_or_keeps_its_queue_moves() -> Done {
 }
 
 #[test]
-fn the_lost_cluster_may_have_run_any_undo_that_a_saga_can_still_need() -> Done {
+fn the_lost_cluster_may_have_run_any_undo() -> Done {
     let after_restore = |world: World, target| {
         let mut world = World { is_modelled: false, ..world };
         world.restore(0)?;
@@ -100,7 +100,8 @@ fn the_lost_cluster_may_have_run_any_undo_that_a_saga_can_still_need() -> Done {
         assert_eq!(after_restore(world, refunding())?.as_deref(), Some("pay"));
     }
     let confirmed = paid(vec![pay(), pivot(), signal("approve")])?;
-    assert_eq!(after_restore(confirmed, vec![undone_in("refunds", pay()), pivot(), signal("approve")])?, None);
+    let target = vec![undone_in("refunds", pay()), pivot(), signal("approve")];
+    assert_eq!(after_restore(confirmed, target)?.as_deref(), Some("pay"));
     Ok(())
 }
 
@@ -207,7 +208,7 @@ fn one_refusal_names_all_that_the_flag_would_allow() -> Done {
     world.store(definition(vec![undone_in("putback", reserve()), without_undo(pay())]))?;
     let command = request(world.store(definition(vec![reserve(), pay()]))?, &["o-1"]);
     let text = results(&mut world, &MigrateSaga { allow_repeats: false, ..command })?.remove(0).text;
-    assert!(text.starts_with("the undo of pay would go") && text.contains("changes step reserve, and"), "{text}");
+    assert!(text.contains("changes steps reserve, pay, and") && text.contains("repaid by hand"), "{text}");
     Ok(())
 }
 

@@ -1,0 +1,51 @@
+//! All that differs between versions of a definition, apart from `search`, which changes nothing that a saga does.
+
+use super::record;
+use crate::saga::definition::{SagaDefinition, SagaStep};
+
+/// The names of what differs.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct Edits {
+    /// The first steps that are added, removed, changed, or moved in the text.
+    #[prost(string, repeated, tag = "1")]
+    pub steps: Vec<String>,
+    /// The other fields, as a file names them.
+    #[prost(string, repeated, tag = "2")]
+    fields: Vec<String>,
+}
+
+impl Edits {
+    /// Adds the differences between two more versions.
+    pub(super) fn add(&mut self, source: &SagaDefinition, target: &SagaDefinition) {
+        let is_edited = |step: &&SagaStep| source.step_named(&step.name) != target.step_named(&step.name);
+        let edited = source.steps.iter().chain(&target.steps).filter(is_edited).map(|step| &step.name);
+        let moved = shared_names(source, target).zip(shared_names(target, source)).filter(|(old, new)| old != new);
+        record::add_names(&mut self.steps, edited.chain(moved.map(|(old, _)| old)));
+
+        let SagaDefinition { deadline_ms, cancelled, review, retention_ms, events, name: _, steps: _, search: _ } =
+            source;
+        for (field, differs) in [
+            ("deadline", *deadline_ms != target.deadline_ms),
+            ("cancelled", *cancelled != target.cancelled),
+            ("review", *review != target.review),
+            ("retention", *retention_ms != target.retention_ms),
+            ("events", *events != target.events),
+        ] {
+            if differs && !self.fields.iter().any(|known| known == field) {
+                self.fields.push(field.to_owned());
+            }
+        }
+    }
+
+    /// The same for people. `None`: nothing differs.
+    pub(super) fn describe(&self) -> Option<String> {
+        let fields = self.fields.iter().map(|field| format!("`{field}`"));
+        let parts = Vec::from_iter(fields.chain(record::list_names(&self.steps)));
+        (!parts.is_empty()).then(|| parts.join(", "))
+    }
+}
+
+/// The names of the steps that `other` has too, in the order of the text.
+fn shared_names<'a>(definition: &'a SagaDefinition, other: &'a SagaDefinition) -> impl Iterator<Item = &'a String> {
+    definition.steps.iter().map(|step| &step.name).filter(|name| other.step_named(name).is_some())
+}
