@@ -95,7 +95,8 @@ fn only_a_retry_that_names_the_cause_continues_sagas_whose_steps_have_changed() 
     rail(&old, "saga start order o-1 x").ends(0);
     let server = restored_from(&old);
     server.rail_with(&["saga", "apply", "-"], &ORDER.replace("queue: pay,", "queue: cards,")).ends(0);
-    rail(&server, "saga migrate order --to 2 --all --reason cards").ends(0);
+    rail(&server, "saga migrate order --to 2 --all --reason cards").ends(5).says("with --allow-repeats");
+    rail(&server, "saga migrate order --to 2 --all --allow-repeats --reason cards").ends(0);
     shows(&server, "order o-1", &["RESTORED: a new version has changed step pay"]);
     rail(&server, "saga stuck").ends(0).says("rail saga retry order --all --code RESTORED --cause migrated");
     rail(&server, "saga retry order --all --code RESTORED --reason lost").ends(0).says("left out as migrated: 1");
@@ -116,7 +117,7 @@ fn a_migration_after_a_restore_selects_no_sagas_by_their_state() {
         console(&server, "GET /sagas/migrate?definition=order&step=pay&undo=&code=RESTORED&halted_by=failure", "");
     assert!(page.contains("the cluster was restored"), "{page}");
     rail(&server, "saga migrate order --to 2 --phase compensated --dry-run").ends(0);
-    rail(&server, "saga migrate order --to 2 --from 1 --reason cards").ends(0);
+    rail(&server, "saga migrate order --to 2 --from 1 --allow-repeats --reason cards").ends(0);
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! All that differs between versions of a definition, apart from `search`, which changes nothing that a saga does.
 
-use super::record;
+use super::{Versions, record};
 use crate::saga::definition::{SagaDefinition, SagaStep};
 
 /// The names of what differs.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub(super) struct Edits {
-    /// The first steps that are added, removed, changed, or moved in the text.
+    /// The first steps that are added, removed, changed, reordered, or moved in the text.
     #[prost(string, repeated, tag = "1")]
     pub steps: Vec<String>,
     /// The other fields, as a file names them.
@@ -16,11 +16,16 @@ pub(super) struct Edits {
 
 impl Edits {
     /// Adds the differences between two more versions.
-    pub(super) fn add(&mut self, source: &SagaDefinition, target: &SagaDefinition) {
+    pub(super) fn add(&mut self, versions: &Versions) {
+        let (source, target) = (&*versions.source.definition, &*versions.target.definition);
         let is_edited = |step: &&SagaStep| source.step_named(&step.name) != target.step_named(&step.name);
         let edited = source.steps.iter().chain(&target.steps).filter(is_edited).map(|step| &step.name);
         let moved = shared_names(source, target).zip(shared_names(target, source)).filter(|(old, new)| old != new);
-        record::add_names(&mut self.steps, edited.chain(moved.map(|(old, _)| old)));
+        // A plan has the `after` of its steps only in its graph.
+        let has_other_place = |step| versions.numbers.step(step).is_some_and(|new| versions.changes_place(step, new));
+        let reordered =
+            (0u32..).zip(&source.steps).filter(|(step, _)| has_other_place(*step)).map(|(_, step)| &step.name);
+        record::add_names(&mut self.steps, edited.chain(moved.map(|(old, _)| old)).chain(reordered));
 
         let SagaDefinition { deadline_ms, cancelled, review, retention_ms, events, name: _, steps: _, search: _ } =
             source;

@@ -43,7 +43,7 @@ impl ChangesSinceRestore {
         record::add_names(&mut self.steps, names(&source.definition, replaced(versions)));
         record::add_names(&mut self.steps, names(&target.definition, added));
         record::add_names(&mut self.steps, &events::changed(&source.definition, &target.definition));
-        self.edits.add(&source.definition, &target.definition);
+        self.edits.add(versions);
         self
     }
 }

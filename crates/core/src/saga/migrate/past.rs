@@ -52,7 +52,8 @@ impl Reader<'_, '_> {
         let mut begun = vec![(None, progress.begun, record.marks())];
         for (item, marks) in &progress.items {
             let open = record.open.iter().filter(|open| open.item == Some(*item) && !record.is_halted_at(open.at()));
-            begun.push((Some(*item), marks.ended() | open.map(|open| open.step).collect(), *marks));
+            let chosen = record.wanted_steps(Some(*item)) | open.map(|open| open.step).collect();
+            begun.push((Some(*item), marks.ended() | chosen, *marks));
         }
         let mut decisions = Vec::new();
         for (item, steps, marks) in begun {

@@ -40,7 +40,8 @@ impl Progress {
         let (record, marks) = (&saga.record, saga.record.marks());
         let open = record.open.iter().filter(|open| open.item.is_none() && !record.is_halted_at(open.at()));
         let paused = saga.graph.all.filter(|step| record.kept_pause(step).is_some());
-        let begun = marks.ended() | Steps(record.early) | paused | open.map(|open| open.step).collect();
+        let chosen = paused | record.wanted_steps(None) | open.map(|open| open.step).collect();
+        let begun = marks.ended() | Steps(record.early) | chosen;
         let may_have_lost_work =
             !record.key.shadow && (record.restored.is_some() || repeated_starts::may_repeat_saga(txn, record));
         let is_restored = may_have_lost_work && saga.phase()? == SagaPhase::Running;

@@ -7,6 +7,7 @@ use super::progress::Progress;
 use super::renumber::Numbers;
 use super::workers::Workers;
 use super::{events, missed, undos};
+use crate::query::SagaPhase;
 use crate::saga::at::{At, Item};
 use crate::saga::definition::SagaStep;
 use crate::saga::instance::{Instance, SagaRecord, add};
@@ -188,6 +189,14 @@ impl SagaRecord {
         self.migration.iter_mut().for_each(|migration| migration.unconfirmed.clear());
     }
 
+    /// The outer steps, or those of an item, that an earlier version has decided to carry out. They have begun, even if a halt or a check
+    /// has closed them.
+    pub(super) fn wanted_steps(&self, item: Option<Item>) -> Steps {
+        let migration = self.migration.as_ref().filter(|_| self.phase == i32::from(SagaPhase::Running));
+        let wanted = migration.into_iter().flat_map(|migration| &migration.wanted);
+        wanted.filter(|wanted| wanted.item == item).map(|wanted| wanted.step).collect()
+    }
+
     /// Whether an earlier version has decided to carry out a step.
     pub(crate) fn is_still_wanted(&self, at: At) -> bool {
         self.migration.as_ref().is_some_and(|migration| migration.wanted.contains(&at.into()))
@@ -277,8 +286,10 @@ pub(super) fn update(
 ) {
     let changed = |differs: fn(&SagaStep, &SagaStep) -> bool| versions.changed(differs);
     let (oldest_version, is_changed) = (saga.record.oldest_version(), changed(|old, new| old.when != new.when));
-    let is_wanted = |at: &&At| is_changed.has(at.step) || saga.record.is_still_wanted(**at);
-    let wanted = branches.under_way.iter().filter(is_wanted).map(|at| WantedStep::from(*at)).collect();
+    let was_wanted = |at: &&At| saga.record.is_still_wanted(**at);
+    let under_way = branches.under_way.iter().filter(|at| is_changed.has(at.step) || was_wanted(at));
+    let wanted =
+        under_way.chain(branches.unreadable.iter().filter(was_wanted)).map(|at| WantedStep::from(*at)).collect();
 
     let (outer, has_other_undo) = (saga.record.marks(), changed(|old, new| old.undo != new.undo));
     let first_deadline_ms = saga.first_deadline_ms();

@@ -150,7 +150,7 @@ impl Versions {
     }
 
     /// Whether the target puts a step after other steps that both have, or on another side of the pivot. `number` is its number there.
-    fn changes_place(&self, step: u32, number: u32) -> bool {
+    pub(super) fn changes_place(&self, step: u32, number: u32) -> bool {
         let ((before, side), (new_before, new_side)) =
             (place(&self.source.graph, step), place(&self.target.graph, number));
         let shared = self.numbers.steps(Steps::first(self.source.definition.steps.len()));

@@ -385,3 +385,30 @@ fn the_retry_of_such_a_halt_vouches_for_no_step() -> Done {
     assert_eq!(info(&world)?.halted_by, Some(HaltCause::Unproven));
     Ok(())
 }
+
+#[test]
+fn a_chosen_signal_stays_chosen_in_a_second_migration_while_a_halt_or_a_check_has_closed_it() -> Done {
+    for is_halted in [true, false] {
+        let order = |limit: u32| {
+            let transfer = SagaStep { pivot: !is_halted, ..signal("transfer") };
+            let card = when(&format!("input.total <= {limit}"), plain("card"));
+            let last = SagaStep { pivot: is_halted, ..ship() };
+            vec![pay(), card, when(&format!("input.total > {limit}"), transfer), last]
+        };
+        let mut world = World { is_modelled: false, ..paid(order(10))? };
+        moves(&mut world, order(100))?;
+        world.restore(0)?;
+        if is_halted {
+            cancel(&mut world)?;
+        }
+        let searchable = SagaDefinition { search: vec!["input.total".into()], ..definition(order(100)) };
+        assert_eq!(migrate(&mut world, searchable)?.outcome(), MigrationOutcome::Migrated);
+        if is_halted {
+            retry(&mut world, "transfer")?;
+        }
+        inbox(&mut world, VOID, &acked(""))?;
+        let states = Vec::from_iter(info(&world)?.steps.iter().map(|step| step.state));
+        assert_eq!(states[1..], [Skipped, Live, Pending], "halted: {is_halted}");
+    }
+    Ok(())
+}

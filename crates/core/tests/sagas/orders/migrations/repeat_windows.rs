@@ -169,8 +169,10 @@ fn after_a_loss_only_the_search_keys_change_without_allowing_repeats() -> Done {
     let cancelled = source.cancelled.get_or_insert_default();
     (cancelled.publish, cancelled.status) = ("orders".into(), "CANCELLED".into());
     type Edit = fn(&mut SagaDefinition);
+    let wrap_beside_reserve: Edit =
+        |target| (target.steps[2].after, target.steps[3].after) = (after(&["pay"]), after(&["reserve", "wrap"]));
     // Each with what the refusal names, and whether a restored saga halts once it has moved.
-    let edits: [(Edit, Option<&str>, bool); 14] = [
+    let edits: [(Edit, Option<&str>, bool); 15] = [
         (|target| target.steps[1].publish = "reserved".into(), Some("step reserve"), true),
         (|target| target.steps[2].publish = "orders".into(), Some("step wrap"), true),
         (|target| target.steps[2].queue = "gifts".into(), Some("step wrap"), true),
@@ -178,6 +180,7 @@ fn after_a_loss_only_the_search_keys_change_without_allowing_repeats() -> Done {
         // The event of the next step inherits it.
         (|target| target.steps[0].status = "CHARGED".into(), Some("step pay"), true),
         (|target| target.steps.swap(1, 2), Some("steps reserve, wrap"), true),
+        (wrap_beside_reserve, Some("step wrap"), true),
         (|target| target.steps.insert(2, plain("weigh")), Some("step weigh"), true),
         (|target| target.cancelled.get_or_insert_default().publish = "credits".into(), Some("`cancelled`"), true),
         (|target| target.cancelled.get_or_insert_default().status = "REFUNDED".into(), Some("`cancelled`"), true),
