@@ -163,6 +163,22 @@ pub(super) fn optional_steps(
     Ok(())
 }
 
+/// Takes back the steps whose condition or path has halted the saga. They get stuck again as steps that have not begun.
+pub(super) fn undecided_steps(
+    txn: &mut Txn<'_>,
+    saga: &mut Instance,
+    versions: &Versions,
+    branches: &Branches,
+) -> Result<(), Fault> {
+    for at in branches.unreadable.iter().filter_map(|old| versions.numbers.at(*old)) {
+        if saga.record.is_halted_at(at) {
+            saga.close(txn, at)?;
+            saga.forget_failure(txn, at)?;
+        }
+    }
+    Ok(())
+}
+
 /// What was under way before a renumbered saga went on.
 pub(super) struct Before {
     open: BTreeSet<(At, bool)>,

@@ -65,7 +65,7 @@ pub(super) fn check_input(txn: &mut Txn<'_>, saga: &Instance, target: &Plan) -> 
 }
 
 impl Reader<'_, '_> {
-    /// The steps that are stuck on their condition or path.
+    /// The steps that are stuck on their condition or path, or have halted the saga by it.
     pub(super) fn stuck_on_expressions(&mut self) -> Result<Vec<At>, Fault> {
         let mut found = Vec::new();
         for open in self.saga.record.open.clone().into_iter().filter(|open| open.stuck && !open.undo) {
@@ -73,7 +73,9 @@ impl Reader<'_, '_> {
             let had_no_effect = self.saga.marks(self.txn, at.item)?.failed.has(at.step);
             let is_cause = match self.saga.stuck_event(at) {
                 _ if open.asks_again => true,
-                _ if !had_no_effect || self.saga.record.is_halted_at(at) => false,
+                _ if !had_no_effect => false,
+                // Its last event names the halt.
+                _ if self.saga.record.is_halted_at(at) => self.read(&self.versions.source, at.step, at.item)?.is_err(),
                 Some(event) if event.code != CONDITION => false,
                 // A worker or a caller may use that code too.
                 Some(_) if self.saga.step(at.step)?.kind().has_output() => {

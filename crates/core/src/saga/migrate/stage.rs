@@ -101,14 +101,15 @@ impl Reader<'_, '_> {
             Stage::Pending => (false, false, work || event || pause || window || retries || optionality || place),
             // The place of an open step also decides which outputs its message carries.
             Stage::UnderWay { was_attempted } => {
-                // It keeps a clock that is running. From the pivot on, it always has one.
+                // It keeps a clock that is running, until a retry starts the target's. From the pivot on, it always has one.
                 let has_clock = *window_ms > 0 || self.saga.has_begun_pivot();
+                let keeps_clock = pause || (window && has_clock);
                 let of_failures = retries || optionality;
                 // From the pivot on, it may also have been stuck and retried.
                 let may_have_failed = was_attempted || self.saga.has_begun_pivot();
-                let present = (window && !has_clock) || (of_failures && may_have_failed);
+                let present = pause || window || (of_failures && may_have_failed);
                 (
-                    pause || place || (window && has_clock) || (was_attempted && *key != new.key),
+                    place || (keeps_clock && of_failures) || (was_attempted && *key != new.key),
                     present,
                     work || event || place || (of_failures && !may_have_failed),
                 )

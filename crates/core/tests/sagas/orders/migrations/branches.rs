@@ -702,3 +702,20 @@ fn an_attempt_keeps_its_key_and_a_retried_step_its_failure() -> Done {
     retry(&mut world, "quote")?;
     stays(&mut world, vec![pivot(), optional(plain("quote"))], BranchChanged, "quote")
 }
+
+#[test]
+fn a_running_clock_changes_only_alone_because_a_retry_may_start_it_again() -> Done {
+    let pause = |wait_ms| SagaStep { wait_ms, ..step("hold", "", "") };
+    let window = |window_ms| SagaStep { window_ms, ..optional(signal("hold")) };
+    for (old, new) in [(pause(9_000), pause(1_000)), (window(9_000), window(1_000))] {
+        let mut world = paid(vec![pay(), old, plain("pack")])?;
+        stays(
+            &mut world,
+            vec![in_queue("cards", pay()), new.clone(), plain("pack")],
+            MigrationCause::BranchChanged,
+            "pay",
+        )?;
+        moves(&mut world, vec![pay(), new, plain("pack")])?;
+    }
+    Ok(())
+}

@@ -412,3 +412,32 @@ fn a_chosen_signal_stays_chosen_in_a_second_migration_while_a_halt_or_a_check_ha
     }
     Ok(())
 }
+
+#[test]
+fn a_mended_condition_that_has_halted_the_saga_is_evaluated_at_the_retry() -> Done {
+    let outer = |condition: &str| vec![plain("quote"), when(condition, plain("fee")), ship()];
+    let inner = |condition: &str| {
+        [vec![plain("quote")], each("lines", "input.lines", vec![when(condition, plain("fee"))]), vec![ship()]].concat()
+    };
+    type Order = fn(&str) -> Vec<SagaStep>;
+    let orders: [(Order, &str); 2] = [(outer, "fee"), (inner, "fee[0]")];
+    for (order, stuck) in orders {
+        for (limit, is_charged) in [(1, true), (30, false)] {
+            let steps = order("steps.quote.output.wieght > 30");
+            let mut world = World { is_modelled: false, ..started(steps, r#"{"lines": [1]}"#)? };
+            world.restore(0)?;
+            inbox(&mut world, "quote", &acked(r#"{"weight": 2}"#))?;
+            assert_eq!(info(&world)?.halted_by, Some(HaltCause::Failure));
+            stays(&mut world, order("steps.quote.output.weihgt > 30"), MigrationCause::Unreadable, "fee")?;
+            // The step is still undecided in a second migration.
+            moves(&mut world, order("steps.quote.output.weight > 0"))?;
+            moves(&mut world, renumbered(order(&format!("steps.quote.output.weight > {limit}"))))?;
+            retry(&mut world, stuck)?;
+            assert_eq!(info(&world)?.halted_by, Some(HaltCause::Migrated));
+            retry(&mut world, stuck)?;
+            assert_eq!(work_off(&mut world, "fee")?.len(), usize::from(is_charged), "{stuck} above {limit}");
+            assert_eq!(world.messages("ship")?.len(), 1);
+        }
+    }
+    Ok(())
+}

@@ -172,7 +172,8 @@ fn deadlines_windows_and_pauses_keep_their_ends() -> Done {
     let deadline = info(&world)?.deadline;
     world.pass(10_000)?;
     let target = SagaDefinition { deadline_ms: 3_600_000, ..definition(renumbered(steps(300_000))) };
-    assert_eq!(migrate(&mut world, target)?.outcome(), MigrationOutcome::Migrated);
+    let command = MigrateSaga { allow_branch_changes: true, ..request(world.store(target)?, &["o-1"]) };
+    assert_eq!(results(&mut world, &command)?[0].outcome(), MigrationOutcome::Migrated);
     world.pass(10_000)?;
     shows(&world, Running, "", &[("pause", SagaStepState::Done), ("approve", Live)]);
     world.pass(20_000)?;
