@@ -300,7 +300,7 @@ impl Move {
         undos::remove_lost(txn, &mut saga, &versions, &progress)?;
         undos::add(txn, &mut saga, &versions, &progress)?;
         follow::optional_steps(txn, &mut saga, &versions, &branches)?;
-        follow::undecided_steps(txn, &mut saga, &versions, &branches)?;
+        follow::mended_steps(txn, &mut saga)?;
         if proves_again {
             saga.prove_again(txn, has_new_checks)?;
         }

@@ -6,7 +6,7 @@
 
 use super::foresight::{Reader, check_input};
 use super::future::FutureChanges;
-use super::past::{PastChanges, START};
+use super::past::{Decision, PastChanges, START};
 use super::progress::Progress;
 use super::result::MigrationCause::{BranchChanged, Restored};
 use super::result::{Refusal, Stop};
@@ -86,19 +86,21 @@ impl Branches {
         let unreadable = if is_running { reader.stuck_on_expressions()? } else { Vec::new() };
         let decisions = reader.decisions(progress, &unreadable)?;
         let future = reader.future_changes(&decisions)?;
+        let is_open = |step: &&Decision| is_running && matches!(step.stage, Stage::UnderWay { .. } | Stage::Stuck);
+        let under_way = Vec::from_iter(decisions.iter().filter(is_open).map(|step| step.at));
         if is_running {
             let outer = decisions.iter().filter(|step| step.at.item.is_none()).map(|step| step.at.step).collect();
             reader.check_outputs(outer, |at| decisions.iter().any(|known| known.at == at))?;
+            reader.check_paths(&under_way)?;
             if progress.is_restored && !reader.saga.can_still_prove() {
                 check_restored(reader.saga, versions, progress, future.switched)?;
             }
             reader.check_deadline(progress.begun)?;
         }
         let past = reader.past_changes(&decisions)?;
-        let open = decisions.iter().filter(|step| matches!(step.stage, Stage::UnderWay { .. } | Stage::Stuck));
         Ok(Self {
             unreadable,
-            under_way: open.filter(|_| is_running).map(|step| step.at).collect(),
+            under_way,
             changed_past: names(saga, past.steps | past.present, &past.others),
             conflict: Conflict::of(saga, versions, &past, &future, is_running),
         })

@@ -46,9 +46,11 @@ pub(super) fn check_leases(txn: &mut Txn<'_>, saga: &Instance, versions: &Versio
     Ok(())
 }
 
-/// Closes the steps that have not begun, and are stuck only because the saga is halted. It gets stuck again at the target's.
+/// Closes the steps that have not begun or are done, and are stuck only because the saga is halted. It gets stuck again at the target's.
 pub(super) fn close_halted(txn: &mut Txn<'_>, saga: &mut Instance, progress: &Progress) -> Result<(), Fault> {
-    let halted = saga.record.open.iter().filter(|open| open.item.is_none() && !progress.begun.has(open.step));
+    let (record, under_way) = (&saga.record, progress.begun.without(saga.record.marks().done));
+    let is_idle = |open: &&OpenStep| open.item.is_none() && !under_way.has(open.step) && record.is_halted_at(open.at());
+    let halted = record.open.iter().filter(is_idle);
     Vec::from_iter(halted.map(OpenStep::at)).into_iter().try_for_each(|at| saga.close(txn, at))
 }
 
@@ -163,18 +165,13 @@ pub(super) fn optional_steps(
     Ok(())
 }
 
-/// Takes back the steps whose condition or path has halted the saga. They get stuck again as steps that have not begun.
-pub(super) fn undecided_steps(
-    txn: &mut Txn<'_>,
-    saga: &mut Instance,
-    versions: &Versions,
-    branches: &Branches,
-) -> Result<(), Fault> {
-    for at in branches.unreadable.iter().filter_map(|old| versions.numbers.at(*old)) {
-        if saga.record.is_halted_at(at) {
-            saga.close(txn, at)?;
-            saga.forget_failure(txn, at)?;
-        }
+/// Takes back the steps that have halted the saga by a condition or path that is mended now. They get stuck again as steps that have
+/// not begun.
+pub(super) fn mended_steps(txn: &mut Txn<'_>, saga: &mut Instance) -> Result<(), Fault> {
+    let mended = saga.record.open.iter().filter(|open| open.asks_again && saga.record.is_halted_at(open.at()));
+    for at in Vec::from_iter(mended.map(OpenStep::at)) {
+        saga.close(txn, at)?;
+        saga.forget_failure(txn, at)?;
     }
     Ok(())
 }

@@ -70,10 +70,12 @@ impl Reader<'_, '_> {
         let mut found = Vec::new();
         for open in self.saga.record.open.clone().into_iter().filter(|open| open.stuck && !open.undo) {
             let at = open.at();
-            let had_no_effect = self.saga.marks(self.txn, at.item)?.failed.has(at.step);
+            let marks = self.saga.marks(self.txn, at.item)?;
+            // A halt after the last step makes that one stuck, although it is done.
+            let has_failed = marks.failed.without(marks.done).has(at.step);
             let is_cause = match self.saga.stuck_event(at) {
                 _ if open.asks_again => true,
-                _ if !had_no_effect => false,
+                _ if !has_failed => false,
                 // Its last event names the halt.
                 _ if self.saga.record.is_halted_at(at) => self.read(&self.versions.source, at.step, at.item)?.is_err(),
                 Some(event) if event.code != CONDITION => false,
@@ -97,10 +99,7 @@ impl Reader<'_, '_> {
             let new = target.definition.step(step);
             new.is_some_and(|new| source.definition.step_named(&new.name).is_none_or(|old| reads_otherwise(old, new)))
         };
-        let refuse = |step: u32, why: String| {
-            let name = target.definition.step(step).map(|step| step.name.as_str()).unwrap_or_default();
-            Err(Unreadable.at(name, format!("step {name} would fail in the target: {why}")))
-        };
+        let refuse = |step: u32, why: String| Err(refusal(target, step, &why));
         let (settled, done) = (numbers.steps(settled), numbers.steps(self.saga.record.marks().done));
         for step in target.graph.all.without(done).iter() {
             if !settled.has(step)
@@ -125,6 +124,21 @@ impl Reader<'_, '_> {
                         return refuse(inner, why);
                     }
                 }
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a new path that is certain to fail for a step that is under way. A restore or a retry would read it.
+    pub(super) fn check_paths(&mut self, under_way: &[At]) -> Result<(), Stop> {
+        let versions = self.versions;
+        let changed = versions.changed(|old, new| path_of(old) != path_of(new));
+        for at in under_way.iter().filter(|at| changed.has(at.step)) {
+            if let Some((number, new)) = versions.in_target(at.step)
+                && let Some(path) = versions.target.expressions.path(number)
+                && let Err(Undecided::Error(why)) = self.follow(path, new.kind(), at.item)?
+            {
+                return Err(refusal(&versions.target, number, &why));
             }
         }
         Ok(())
@@ -240,6 +254,11 @@ impl Reader<'_, '_> {
         }
         Ok(true)
     }
+}
+
+fn refusal(target: &Plan, step: u32, why: &str) -> Stop {
+    let name = target.definition.step(step).map(|step| step.name.as_str()).unwrap_or_default();
+    Unreadable.at(name, format!("step {name} would fail in the target: {why}"))
 }
 
 /// Whether two versions of a step differ in their condition or their path.

@@ -441,3 +441,60 @@ fn a_mended_condition_that_has_halted_the_saga_is_evaluated_at_the_retry() -> Do
     }
     Ok(())
 }
+
+#[test]
+fn a_step_that_is_under_way_gets_no_key_that_would_fail_when_it_starts_again() -> Done {
+    let keyed = |key: &str, step| SagaStep { key: key.into(), ..step };
+    let outer = |key| vec![plain("quote"), keyed(key, ship())];
+    let inner = |key| [vec![plain("quote")], each("lines", "input.lines", vec![keyed(key, plain("ship"))])].concat();
+    for order in [&outer as &dyn Fn(&'static str) -> Vec<SagaStep>, &inner] {
+        let mut world = World { is_modelled: false, ..started(order(""), ORDER)? };
+        answer(&mut world, "quote", &acked(r#"{"zone": "north"}"#))?;
+        stays(&mut world, order("steps.quote.output.region"), MigrationCause::Unreadable, "ship")?;
+        moves(&mut world, order("steps.quote.output.zone"))?;
+    }
+    Ok(())
+}
+
+fn ending_with(bonus: SagaStep) -> Vec<SagaStep> {
+    vec![without_undo(pay()), signal("approve"), behind(&["pay"], optional(bonus))]
+}
+
+/// Restores such a saga, and ends its signal. It halts at the bonus, although that has ended.
+fn halt_at_the_end(world: &mut World) -> Done {
+    world.restore(0)?;
+    complete(world, "approve", done(""))?;
+    is_halted(world, "bonus", HaltCause::Unproven)
+}
+
+#[test]
+fn a_last_step_that_has_failed_stays_failed_when_its_halted_saga_moves() -> Done {
+    let mut world = World { is_modelled: false, ..paid(ending_with(plain("bonus")))? };
+    answer(&mut world, "bonus", &Verdict::NoEffect(failure("NO")))?;
+    for field in ["points", "miles"] {
+        moves(&mut world, ending_with(when(&format!("steps.pay.output.{field} > 0"), plain("bonus"))))?;
+        if field == "points" {
+            halt_at_the_end(&mut world)?;
+        }
+    }
+    retry(&mut world, "bonus")?;
+    retry(&mut world, "bonus")?;
+    shows(&world, Completed, "", &[("bonus", Failed)]);
+    Ok(())
+}
+
+#[test]
+fn a_saga_that_is_halted_at_its_end_waits_for_the_undo_that_its_last_step_gains() -> Done {
+    let mut world = World { is_modelled: false, ..paid(ending_with(plain("bonus")))? };
+    answer(&mut world, "bonus", &unavailable())?;
+    answer(&mut world, "bonus", &rejected())?;
+    halt_at_the_end(&mut world)?;
+    assert_eq!(moves(&mut world, ending_with(undone_in("takeback", plain("bonus"))))?.started_undos, ["bonus"]);
+    answer(&mut world, "takeback", &rejected())?;
+    retry(&mut world, "bonus")?;
+    assert_eq!(work_off(&mut world, "takeback")?.len(), 1);
+    is_halted(&world, "bonus", HaltCause::Unproven)?;
+    retry(&mut world, "bonus")?;
+    shows(&world, Completed, "", &[("bonus", Undone)]);
+    Ok(())
+}
