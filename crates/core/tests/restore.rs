@@ -1,5 +1,6 @@
 //! What a new cluster does to the state of a backup before it goes on with it.
 
+mod migrations;
 mod numbers;
 
 use bytes::Bytes;

@@ -13,6 +13,7 @@ use crate::keys;
 use crate::queue::message;
 use crate::queue::redrive::RedriveRecord;
 use crate::refs::QueueRef;
+use crate::saga::definition::SagaDefinition;
 use crate::saga::instance::Instance;
 use crate::state::Txn;
 use crate::state::header::Header;
@@ -86,12 +87,17 @@ pub(crate) fn is_frozen_by_name(txn: &mut Txn<'_>, name: &QueueRef) -> Result<bo
 
 /// Whether the clocks of a saga wait: until all queues of its steps, undos and events have thawed, and at least one queue of the cluster.
 pub(crate) fn is_saga_frozen(txn: &mut Txn<'_>, saga: &Instance) -> Result<bool, Fault> {
+    is_frozen_in(txn, saga, &saga.definition)
+}
+
+/// The same if it had this version.
+pub(crate) fn is_frozen_in(txn: &mut Txn<'_>, saga: &Instance, version: &SagaDefinition) -> Result<bool, Fault> {
     if !txn.header.has_frozen_queues() {
         return Ok(false);
     }
-    let names = saga.definition.steps.iter().flat_map(|step| [&step.queue, &step.undo]);
+    let names = version.steps.iter().flat_map(|step| [&step.queue, &step.undo]);
     // Its signals may wait in the queue of its events.
-    let names = names.chain(saga.definition.events.iter().map(|events| &events.queue));
+    let names = names.chain(version.events.iter().map(|events| &events.queue)).chain(saga.record.former_event_queues());
     for name in names.filter(|name| !name.is_empty()) {
         if is_frozen_by_name(txn, &QueueRef { namespace: saga.record.key.namespace.clone(), name: name.clone() })? {
             return Ok(true);

@@ -43,13 +43,18 @@ impl Instance {
         review.unwrap_or(limits::SAGA_REVIEW_AFTER_DEFAULT_MS)
     }
 
+    /// How long an open step or undo that has a limit may take. It keeps a window that a migration has removed.
+    pub(crate) fn full_time(&self, at: At, undo: bool) -> Result<Option<u64>, Fault> {
+        Ok(self.time_for(at, undo)?.or_else(|| self.record.migration.is_some().then(|| self.review_after_ms())))
+    }
+
     /// The later limit of a step that was open when a queue thawed, on the lease clock. It has all its time from then on: its worker
     /// had no chance before.
     fn limit_after_thaw(&self, txn: &Txn<'_>, at: At) -> Result<Option<u64>, Fault> {
         let thawed = txn.header.freeze.filter(|freeze| freeze.thawed_ms != 0);
         let Some(freeze) = thawed else { return Ok(None) };
         let is_like_undo = self.record.check(at).is_some() || self.record.open(at).is_some_and(|open| open.undo);
-        let until = self.time_for(at, is_like_undo)?.map(|time_ms| freeze.thawed_lease_ms.saturating_add(time_ms));
+        let until = self.full_time(at, is_like_undo)?.map(|time_ms| freeze.thawed_lease_ms.saturating_add(time_ms));
         Ok(until.filter(|until| *until > txn.header.lease_ms))
     }
 

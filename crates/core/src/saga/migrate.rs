@@ -23,6 +23,7 @@ mod repeats;
 pub(crate) mod result;
 pub(crate) mod rows;
 mod stage;
+mod thaw;
 mod undos;
 mod workers;
 
@@ -285,6 +286,7 @@ impl Move {
         saga.withdraw_checks(txn)?;
         follow::close_halted(txn, &mut saga, &progress)?;
         record::update(&mut saga, &versions, &progress, &branches, workers);
+        let is_overdue = thaw::restart_clocks(txn, &mut saga, &versions.target.definition)?;
         definitions::move_saga(txn, &saga.record, command.version)?;
         rows.write(txn, &mut saga);
         renumber::run(txn, &mut saga, &versions.numbers)?;
@@ -308,6 +310,9 @@ impl Move {
             saga.halt_for_changes(txn)?;
         }
         saga.end_deferrals(txn, None)?;
+        if is_overdue && saga.record.deadline_ms != 0 {
+            saga.pass_deadline(txn)?;
+        }
         saga.advance(txn)?;
 
         let result = before.report(&saga, moved);

@@ -54,6 +54,9 @@ pub(crate) struct MigrationRecord {
     /// Where steps were attempted, if that is known.
     #[prost(message, optional, tag = "11")]
     workers: Option<Workers>,
+    /// The queues of events of the versions that it has left.
+    #[prost(string, repeated, tag = "12")]
+    former_event_queues: Vec<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -97,6 +100,7 @@ impl MigrationRecord {
             unconfirmed_undos,
             changed_past,
             workers,
+            former_event_queues,
         } = self;
         let wanted = wanted.into_iter().filter_map(|WantedStep { step, item }| numbers.at(At { step, item }));
         let former_undos =
@@ -113,6 +117,7 @@ impl MigrationRecord {
             unconfirmed_undos: numbers.set(unconfirmed_undos),
             changed_past,
             workers: workers.map(|workers| workers.renumbered(numbers)),
+            former_event_queues,
         }
     }
 
@@ -137,6 +142,11 @@ impl SagaRecord {
     /// The oldest version that it has had.
     pub(crate) fn oldest_version(&self) -> u32 {
         self.migration.as_ref().map_or(self.version, |migration| migration.oldest_version.min(self.version))
+    }
+
+    /// The queues of events of the versions that it has left. They keep feeding it.
+    pub(crate) fn former_event_queues(&self) -> &[String] {
+        self.migration.as_ref().map_or(&[], |migration| &migration.former_event_queues)
     }
 
     pub(super) fn workers(&self) -> Option<&Workers> {
@@ -305,6 +315,8 @@ pub(super) fn update(
     (record.oldest_version, record.first_deadline_ms, record.wanted) = (oldest_version, first_deadline_ms, wanted);
     let more = Vec::from_iter(branches.changed_past.iter().filter(|name| !record.changed_past.contains(name)).cloned());
     record.changed_past.extend(more);
+    let event_queue = versions.source.definition.events.as_ref().map(|events| events.queue.clone());
+    record.former_event_queues.extend(event_queue.filter(|name| !record.former_event_queues.contains(name)));
     record.workers = Some(workers).filter(|workers| !workers.steps().is_empty());
     if progress.may_have_lost_work || progress.is_recovered {
         let attempted = if progress.is_recovered { Steps(u32::MAX) } else { progress.attempted };

@@ -1,0 +1,101 @@
+//! Sagas that migrate while a paused restore has frozen their clocks.
+
+use ticketrail_core::command::{MigrateSaga, SagaEvents, SagaName};
+use ticketrail_core::reply::MigrationOutcome;
+
+use super::*;
+
+fn pay(queue: &str, window_ms: u64) -> SagaStep {
+    SagaStep { name: "pay".into(), queue: queue.into(), window_ms, ..SagaStep::default() }
+}
+
+fn order(steps: Vec<SagaStep>, deadline_ms: u64) -> SagaDefinition {
+    SagaDefinition { name: "order".into(), steps, deadline_ms, ..SagaDefinition::default() }
+}
+
+/// Only the queue `old` is still frozen, and a saga of this definition has waited for 20 seconds.
+fn frozen(definition: SagaDefinition) -> Machine {
+    let mut machine = Machine::new();
+    for name in ["old", "new"] {
+        machine.creates(name, QueueSettings::default());
+    }
+    machine.does(Command::PutSaga(PutSaga { namespace: "shop".into(), definition: Some(definition) }));
+    let start = SagaChange { saga: Some(saga("order")), verb: Some(SagaVerb::Start(StartSaga::default())) };
+    machine.does(Command::Commit(Commit { saga: vec![start], atomic: true, ..Commit::default() }));
+    machine.restores_paused();
+    machine.resumes("new");
+    machine.waits(20_000);
+    assert_eq!(machine.phase("order"), Some(SagaPhase::Running));
+    machine
+}
+
+fn migrate(machine: &mut Machine, target: SagaDefinition) {
+    machine.does(Command::PutSaga(PutSaga { namespace: "shop".into(), definition: Some(target) }));
+    let saga = Some(SagaName { namespace: "shop".into(), name: "order".into() });
+    let command =
+        MigrateSaga { saga, version: 2, ids: vec!["o-1".into()], allow_branch_changes: true, ..MigrateSaga::default() };
+    let Answered::SagasMigrated(migrated) = machine.does(Command::MigrateSaga(command)) else {
+        panic!("expected the results of a migration")
+    };
+    assert_eq!(migrated.results[0].outcome(), MigrationOutcome::Migrated, "{migrated:?}");
+}
+
+/// The saga is undone ten seconds from now, and no sooner.
+fn has_a_full_window(machine: &mut Machine) {
+    machine.waits(9_000);
+    assert_eq!(machine.phase("order"), Some(SagaPhase::Running));
+    machine.waits(2_000);
+    assert_eq!(machine.phase("order"), Some(SagaPhase::Compensated));
+}
+
+#[test]
+fn an_overdue_deadline_passes_before_the_new_queue_can_deliver() {
+    let mut machine = frozen(order(vec![pay("old", 0)], 10_000));
+    migrate(&mut machine, order(vec![pay("new", 0)], 10_000));
+    assert_eq!(machine.phase("order"), Some(SagaPhase::Compensated));
+    machine.resumes("old");
+}
+
+#[test]
+fn an_open_step_gets_its_full_window_whether_or_not_it_is_renumbered() {
+    let log = SagaStep { name: "log".into(), ..SagaStep::default() };
+    let beside = SagaStep { after: Some(Default::default()), ..pay("new", 10_000) };
+    for target in [vec![pay("new", 10_000)], vec![log, beside]] {
+        let mut machine = frozen(order(vec![pay("old", 10_000)], limits::DAY_MS));
+        migrate(&mut machine, order(target, limits::DAY_MS));
+        has_a_full_window(&mut machine);
+    }
+}
+
+#[test]
+fn an_overdue_pause_ends() {
+    let pause = SagaStep { name: "rest".into(), wait_ms: 10_000, ..SagaStep::default() };
+    let mut machine = frozen(order(vec![pause.clone(), pay("old", 0)], limits::DAY_MS));
+    migrate(&mut machine, order(vec![pause, pay("new", 0)], limits::DAY_MS));
+    machine.waits(1);
+    machine.settles("new", Verdict::Ack(Ack::default()));
+    assert_eq!(machine.phase("order"), Some(SagaPhase::Completed));
+}
+
+#[test]
+fn a_window_that_the_target_lacks_does_not_end_at_the_resume() {
+    let mut machine = frozen(order(vec![pay("old", 10_000)], limits::DAY_MS));
+    migrate(&mut machine, order(vec![pay("old", 0)], limits::DAY_MS));
+    machine.resumes("old");
+    machine.settles("old", Verdict::Ack(Ack::default()));
+    assert_eq!(machine.phase("order"), Some(SagaPhase::Completed));
+}
+
+#[test]
+fn the_former_queue_of_events_keeps_the_saga_frozen() {
+    let fed_by = |queue: &str| {
+        let signal = SagaStep { signal: true, done_on: "paid".into(), ..pay("", 10_000) };
+        let events = Some(SagaEvents { queue: queue.into(), ..SagaEvents::default() });
+        SagaDefinition { events, ..order(vec![signal], limits::DAY_MS) }
+    };
+    let mut machine = frozen(fed_by("old"));
+    migrate(&mut machine, fed_by("new"));
+    machine.waits(20_000);
+    machine.resumes("old");
+    has_a_full_window(&mut machine);
+}
