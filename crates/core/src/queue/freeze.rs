@@ -61,12 +61,17 @@ impl Header {
 pub(crate) fn thaw(txn: &mut Txn<'_>) {
     let (thawed_ms, thawed_lease_ms) = (txn.header.cluster_ms, txn.header.lease_ms);
     let freeze = txn.header.freeze.get_or_insert_default();
-    *freeze =
-        FreezeRecord { queues: freeze.queues.saturating_sub(1), thawed_ms, thawed_lease_ms, rewind: true, ..*freeze };
+    *freeze = FreezeRecord { queues: freeze.queues.saturating_sub(1), thawed_ms, thawed_lease_ms, ..*freeze };
+    revisit_timers(txn);
+}
+
+/// Asks for a tick that begins at the first timer, because ticks may have passed one that is due.
+pub(crate) fn revisit_timers(txn: &mut Txn<'_>) {
+    txn.header.freeze.get_or_insert_default().rewind = true;
     txn.effects.push(Effect::TickAgain);
 }
 
-/// Lets a tick begin at the first timer, if a queue has thawed since the last one.
+/// Lets a tick begin at the first timer, if that was asked for since the last one.
 pub(crate) fn rewind(header: &mut Header) {
     if header.freeze.as_mut().is_some_and(|freeze| std::mem::take(&mut freeze.rewind)) {
         for kind in TimerKind::ALL {

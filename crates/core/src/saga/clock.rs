@@ -43,9 +43,10 @@ impl Instance {
         review.unwrap_or(limits::SAGA_REVIEW_AFTER_DEFAULT_MS)
     }
 
-    /// How long an open step or undo that has a limit may take. It keeps a window that a migration has removed.
+    /// The same for a step or an undo that is open. It keeps the window with which it has started.
     pub(crate) fn full_time(&self, at: At, undo: bool) -> Result<Option<u64>, Fault> {
-        Ok(self.time_for(at, undo)?.or_else(|| self.record.migration.is_some().then(|| self.review_after_ms())))
+        let kept = self.record.open(at).map(|open| open.kept_window_ms).filter(|window| *window > 0 && !undo);
+        Ok(kept.or(self.time_for(at, undo)?))
     }
 
     /// The later limit of a step that was open when a queue thawed, on the lease clock. It has all its time from then on: its worker

@@ -196,6 +196,9 @@ pub(crate) struct OpenStep {
     /// Whether it is stuck on a condition or a path that a migration has replaced. A retry evaluates the new one.
     #[prost(bool, tag = "12")]
     pub asks_again: bool,
+    /// The length of its running window, if a migration has changed or removed that; otherwise 0.
+    #[prost(uint64, tag = "13")]
+    pub kept_window_ms: u64,
 }
 
 impl OpenStep {

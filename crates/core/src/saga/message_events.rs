@@ -159,7 +159,7 @@ pub(crate) fn pivot_leased(txn: &mut Txn<'_>, place: Place, of: &StepOfMessage) 
     let until_lease_ms = time_ms.map_or(0, |time_ms| txn.header.lease_ms.saturating_add(time_ms));
     for open in saga.record.open.iter_mut().filter(|open| open.step == of.step) {
         clock::drop_timers(txn, saga.number, open);
-        open.until_lease_ms = until_lease_ms;
+        (open.until_lease_ms, open.kept_window_ms) = (until_lease_ms, 0);
         clock::set_limit(txn, saga.number, open);
     }
     saga.save(txn)

@@ -6,6 +6,7 @@
 
 mod branches;
 mod check;
+mod clocks;
 mod deadline;
 mod edits;
 mod events;
@@ -23,7 +24,6 @@ mod repeats;
 pub(crate) mod result;
 pub(crate) mod rows;
 mod stage;
-mod thaw;
 mod undos;
 mod workers;
 
@@ -286,7 +286,8 @@ impl Move {
         saga.withdraw_checks(txn)?;
         follow::close_halted(txn, &mut saga, &progress)?;
         record::update(&mut saga, &versions, &progress, &branches, workers);
-        let is_overdue = thaw::restart_clocks(txn, &mut saga, &versions.target.definition)?;
+        clocks::keep_windows(&mut saga, &versions)?;
+        let is_overdue = clocks::thaw(txn, &mut saga, &versions)?;
         definitions::move_saga(txn, &saga.record, command.version)?;
         rows.write(txn, &mut saga);
         renumber::run(txn, &mut saga, &versions.numbers)?;
@@ -294,6 +295,7 @@ impl Move {
         record::distrust_steps(&mut saga, &to_confirm);
         saga.note(txn, SagaEventKind::Migrated, None, Why::reason(&text));
         saga.index_all(txn)?;
+        clocks::revisit_overdue(txn, &saga)?;
 
         let before = follow::Before::of(&saga);
         let moved = follow::messages(txn, &mut saga, &versions.source.definition)?;

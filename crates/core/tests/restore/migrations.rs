@@ -1,6 +1,6 @@
 //! Sagas that migrate while a paused restore has frozen their clocks.
 
-use ticketrail_core::command::{MigrateSaga, SagaEvents, SagaName};
+use ticketrail_core::command::{MigrateSaga, SagaAfter, SagaEvents, SagaName};
 use ticketrail_core::reply::MigrationOutcome;
 
 use super::*;
@@ -78,12 +78,35 @@ fn an_overdue_pause_ends() {
 }
 
 #[test]
-fn a_window_that_the_target_lacks_does_not_end_at_the_resume() {
-    let mut machine = frozen(order(vec![pay("old", 10_000)], limits::DAY_MS));
-    migrate(&mut machine, order(vec![pay("old", 0)], limits::DAY_MS));
-    machine.resumes("old");
-    machine.settles("old", Verdict::Ack(Ack::default()));
-    assert_eq!(machine.phase("order"), Some(SagaPhase::Completed));
+fn a_resume_starts_a_running_window_again_with_its_own_length() {
+    for window_ms in [0, 1_000, 60_000] {
+        let mut machine = frozen(order(vec![pay("old", 10_000)], limits::DAY_MS));
+        migrate(&mut machine, order(vec![pay("old", window_ms)], limits::DAY_MS));
+        machine.resumes("old");
+        has_a_full_window(&mut machine);
+    }
+}
+
+#[test]
+fn an_overdue_deadline_does_not_overtake_a_pause_that_has_ended_before_it() {
+    let steps = |queue| {
+        let pause =
+            SagaStep { name: "rest".into(), wait_ms: 5_000, after: Some(Default::default()), ..SagaStep::default() };
+        vec![pause, SagaStep { name: "confirm".into(), pivot: true, ..SagaStep::default() }, pay(queue, 0)]
+    };
+    let log =
+        SagaStep { name: "log".into(), after: Some(SagaAfter { steps: vec!["pay".into()] }), ..SagaStep::default() };
+    for (queue, first) in [("new", None), ("new", Some(log.clone())), ("old", Some(log))] {
+        let mut machine = frozen(order(steps("old"), 10_000));
+        migrate(&mut machine, order(first.into_iter().chain(steps(queue)).collect(), 10_000));
+        if queue == "old" {
+            machine.resumes("old")
+        } else {
+            machine.waits(1)
+        }
+        machine.settles(queue, Verdict::Ack(Ack::default()));
+        assert_eq!(machine.phase("order"), Some(SagaPhase::Completed), "{queue}");
+    }
 }
 
 #[test]

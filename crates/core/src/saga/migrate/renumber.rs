@@ -72,6 +72,7 @@ impl Numbers {
             failures: _,
             reported_failure: _,
             asks_again: _,
+            kept_window_ms: _,
         } = open;
         let At { step, item } = self.at(At { step, item })?;
         Some(OpenStep { step, item, ..open })
@@ -122,18 +123,14 @@ fn renumber_event(saga: &Instance, event: &mut EventRecord, numbers: &Numbers) -
     Ok(())
 }
 
-/// Timers keep their ends, except that an overdue one is set just ahead: ticks may have passed its new key.
-fn renumber_timers(txn: &mut Txn<'_>, saga: &mut Instance, numbers: &Numbers) {
-    let is_moved =
-        |open: &&mut OpenStep| numbers.at(open.at()) != Some(open.at()) && !is_planted(Bug::TimerKeepsNumber);
+/// Timers keep their ends. Ticks may have passed the new key of an overdue one: see [`super::clocks::revisit_overdue`].
+fn renumber_timers(txn: &mut Txn<'_>, saga: &Instance, numbers: &Numbers) {
+    let is_moved = |open: &&OpenStep| numbers.at(open.at()) != Some(open.at()) && !is_planted(Bug::TimerKeepsNumber);
     // All are dropped first, because one step may take the key of another.
-    for open in saga.record.open.iter_mut().filter(is_moved) {
+    for open in saga.record.open.iter().filter(is_moved) {
         clock::drop_timers(txn, saga.number, open);
     }
-    for open in saga.record.open.iter_mut().filter(is_moved) {
-        let ahead = |due: u64, now: u64| if due == 0 { 0 } else { due.max(now.saturating_add(1)) };
-        open.wait_until_ms = ahead(open.wait_until_ms, txn.header.cluster_ms);
-        open.until_lease_ms = ahead(open.until_lease_ms, txn.header.lease_ms);
+    for open in saga.record.open.iter().filter(is_moved) {
         let Some(new) = numbers.open(*open) else { continue };
         if new.wait_until_ms != 0 {
             clock::set_wait(txn, saga.number, &new);
