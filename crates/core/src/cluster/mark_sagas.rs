@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::cluster::recovery::Loss;
+use crate::cluster::recovery::{Loss, may_be_resent};
 use crate::fault::Fault;
 use crate::feature::Feature;
 use crate::keys::{self, Tag};
@@ -16,7 +16,7 @@ use crate::state::header::Header;
 use crate::state::view::View;
 use crate::state::writes::WriteSet;
 use crate::time::Timestamp;
-use crate::{LogPosition, limits, topic};
+use crate::{LogPosition, topic};
 
 /// A saga that a restore has marked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,10 +48,10 @@ pub fn mark_sagas(view: &dyn View, from: &[u8], limit: usize, now: Timestamp) ->
     // No log entry stands for this, so the state keeps its position.
     txn.at.index = index;
     // Soon after an earlier restore, what that has lost may not have been resent yet.
-    let is_settled = txn.header.doubt_until_ms.saturating_add(limits::RESEND_MS) < txn.header.cluster_ms;
+    let is_settled = !may_be_resent(txn.header.doubt_until_ms, txn.header.cluster_ms);
     if is_settled && txn.header.has(Feature::RestoredMoments) {
         // The same holds for a recovery.
-        let is_recent = |loss: &&Loss| txn.header.cluster_ms <= loss.until_ms.saturating_add(limits::RESEND_MS);
+        let is_recent = |loss: &&Loss| may_be_resent(loss.until_ms, txn.header.cluster_ms);
         let recent = txn.header.losses.last().filter(is_recent);
         txn.header.lost_since_ms = recent.map_or(txn.header.cluster_ms, Loss::beginning_ms);
     }

@@ -134,12 +134,17 @@ fn renumber(view: &dyn View, now: Timestamp, restored_ms: u64) -> Result<Result<
     Ok(Ok(writes))
 }
 
+/// Whether, at `at_ms`, the work of a loss that ended at `until_ms` may still be resent.
+pub(crate) fn may_be_resent(until_ms: u64, at_ms: u64) -> bool {
+    at_ms <= until_ms.saturating_add(limits::RESEND_MS)
+}
+
 fn note_loss(header: &mut Header, now_ms: u64) {
     let (since_ms, until_ms) = (header.cluster_ms, now_ms.max(header.cluster_ms));
     header.earlier_recovery_ms = header.recovered_ms();
     header.losses.retain(|loss| since_ms.saturating_sub(loss.until_ms) <= limits::SAGA_TIME_MAX_MS.saturating_mul(2));
     if let [.., last] = header.losses.as_mut_slice()
-        && since_ms.saturating_sub(last.until_ms) <= limits::RESEND_MS
+        && may_be_resent(last.until_ms, since_ms)
     {
         last.until_ms = until_ms.max(last.until_ms);
     } else {

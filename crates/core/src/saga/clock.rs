@@ -43,7 +43,7 @@ impl Instance {
         review.unwrap_or(limits::SAGA_REVIEW_AFTER_DEFAULT_MS)
     }
 
-    /// The same for a step or an undo that is open. It keeps the window with which it has started.
+    /// How long an open step or undo may take. A step keeps the window with which it started.
     pub(crate) fn full_time(&self, at: At, undo: bool) -> Result<Option<u64>, Fault> {
         let kept = self.record.open(at).map(|open| open.kept_window_ms).filter(|window| *window > 0 && !undo);
         Ok(kept.or(self.time_for(at, undo)?))

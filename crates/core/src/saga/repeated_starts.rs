@@ -3,6 +3,7 @@
 //!
 //! The same goes for events that may start sagas, whether such a commit sends them or a saga publishes them.
 
+use crate::cluster::recovery::may_be_resent;
 use crate::fault::{Error, Fault};
 use crate::feature::Feature;
 use crate::planted::{Bug, is_planted};
@@ -103,7 +104,7 @@ fn may_have_run_before(txn: &Txn<'_>, message: &MessageRecord) -> Result<bool, F
         let saga: Option<SagaRecord> = txn.record("a saga", &keys::saga(of.saga))?;
         return Ok(saga.is_some_and(|saga| may_repeat_saga(txn, &saga)));
     }
-    let may_be_resent = message.enqueued_at_ms <= until_ms.saturating_add(limits::RESEND_MS);
     Ok(message.enqueued_at_ms <= until_ms
-        || (may_be_resent && answer::content(txn, message)?.headers.contains_key(RESENT_HEADER)))
+        || (may_be_resent(until_ms, message.enqueued_at_ms)
+            && answer::content(txn, message)?.headers.contains_key(RESENT_HEADER)))
 }

@@ -20,12 +20,13 @@ impl Edits {
         let (source, target) = (&*versions.source.definition, &*versions.target.definition);
         let is_edited = |step: &&SagaStep| source.step_named(&step.name) != target.step_named(&step.name);
         let edited = source.steps.iter().chain(&target.steps).filter(is_edited).map(|step| &step.name);
-        let moved = shared_names(source, target).zip(shared_names(target, source)).filter(|(old, new)| old != new);
         // A plan has the `after` of its steps only in its graph.
-        let has_other_place = |step| versions.numbers.step(step).is_some_and(|new| versions.changes_place(step, new));
-        let reordered =
-            (0u32..).zip(&source.steps).filter(|(step, _)| has_other_place(*step)).map(|(_, step)| &step.name);
-        record::add_names(&mut self.steps, edited.chain(moved.map(|(old, _)| old)).chain(reordered));
+        let has_moved = |step| {
+            let number = versions.numbers.step(step);
+            number.is_some_and(|new| versions.changes_line(step, new) || versions.changes_place(step, new))
+        };
+        let moved = (0u32..).zip(&source.steps).filter(|(step, _)| has_moved(*step)).map(|(_, step)| &step.name);
+        record::add_names(&mut self.steps, edited.chain(moved));
 
         let SagaDefinition { deadline_ms, cancelled, review, retention_ms, events, name: _, steps: _, search: _ } =
             source;
@@ -48,9 +49,4 @@ impl Edits {
         let parts = Vec::from_iter(fields.chain(record::list_names(&self.steps)));
         (!parts.is_empty()).then(|| parts.join(", "))
     }
-}
-
-/// The names of the steps that `other` has too, in the order of the text.
-fn shared_names<'a>(definition: &'a SagaDefinition, other: &'a SagaDefinition) -> impl Iterator<Item = &'a String> {
-    definition.steps.iter().map(|step| &step.name).filter(|name| other.step_named(name).is_some())
 }

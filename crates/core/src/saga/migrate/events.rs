@@ -21,7 +21,7 @@ enum Status<'a> {
     Inherited(&'a str, Vec<[&'a str; 3]>),
 }
 
-/// The names of the events that one version has and the other lacks in that form.
+/// The names of the events that are added, removed or changed.
 pub(super) fn changed(source: &SagaDefinition, target: &SagaDefinition) -> Vec<String> {
     let (old, new) = (events(source), events(target));
     let differs = |event: &&Event<'_>| !old.contains(event) || !new.contains(event);

@@ -165,7 +165,7 @@ pub(super) fn optional_steps(
     Ok(())
 }
 
-/// Takes back the steps that have halted the saga by a condition or path that is mended now. They get stuck again as steps that have
+/// Resets the steps that halted the saga with a condition or path that the target replaces. They get stuck again as steps that have
 /// not begun.
 pub(super) fn mended_steps(txn: &mut Txn<'_>, saga: &mut Instance) -> Result<(), Fault> {
     let mended = saga.record.open.iter().filter(|open| open.asks_again && saga.record.is_halted_at(open.at()));

@@ -71,7 +71,7 @@ impl Reader<'_, '_> {
         for open in self.saga.record.open.clone().into_iter().filter(|open| open.stuck && !open.undo) {
             let at = open.at();
             let marks = self.saga.marks(self.txn, at.item)?;
-            // A halt after the last step makes that one stuck, although it is done.
+            // If a saga halts after its last step, that step is both done and stuck.
             let has_failed = marks.failed.without(marks.done).has(at.step);
             let is_cause = match self.saga.stuck_event(at) {
                 _ if open.asks_again => true,
@@ -99,14 +99,13 @@ impl Reader<'_, '_> {
             let new = target.definition.step(step);
             new.is_some_and(|new| source.definition.step_named(&new.name).is_none_or(|old| reads_otherwise(old, new)))
         };
-        let refuse = |step: u32, why: String| Err(refusal(target, step, &why));
         let (settled, done) = (numbers.steps(settled), numbers.steps(self.saga.record.marks().done));
         for step in target.graph.all.without(done).iter() {
             if !settled.has(step)
                 && is_new(step)
                 && let Some(why) = self.error(target, step, None)?
             {
-                return refuse(step, why);
+                return Err(refusal(target, step, &why));
             }
             let inner = target.graph.chain(step).map_or(Steps::NONE, |chain| chain.all);
             let inner = inner.filter(|inner| is_new(step) || is_new(inner));
@@ -121,7 +120,7 @@ impl Reader<'_, '_> {
                     if let Some(why) = self.error_of_item(inner, at, &item)?
                         && !at.is_some_and(&is_decided)
                     {
-                        return refuse(inner, why);
+                        return Err(refusal(target, inner, &why));
                     }
                 }
             }

@@ -4,9 +4,10 @@
 
 use super::edits::Edits;
 use super::{Versions, events, record};
-use crate::cluster::recovery::{Loss, has_restored_numbers};
+use crate::cluster::recovery::{Loss, has_restored_numbers, may_be_resent};
 use crate::fault::{Error, Fault};
 use crate::feature::Feature;
+use crate::keys;
 use crate::refs::SagaName;
 use crate::saga::at::At;
 use crate::saga::definition::{SagaDefinition, SagaStep};
@@ -15,7 +16,6 @@ use crate::saga::instance::{Instance, OpenStep, add};
 use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
 use crate::state::Txn;
-use crate::{keys, limits};
 
 /// What the versions of a definition have changed since a restore.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -85,7 +85,7 @@ pub(super) fn note_target(txn: &mut Txn<'_>, name: &SagaName, version: u32, targ
 /// Whether the work that a restore or a recovery has lost may still be resent.
 pub(super) fn is_recently_restored(txn: &Txn<'_>) -> bool {
     let until_ms = txn.header.recovered_ms().unwrap_or(0).max(txn.header.doubt_until_ms);
-    until_ms != 0 && txn.header.cluster_ms <= until_ms.saturating_add(limits::RESEND_MS)
+    until_ms != 0 && may_be_resent(until_ms, txn.header.cluster_ms)
 }
 
 fn has_lost_work(txn: &Txn<'_>) -> bool {

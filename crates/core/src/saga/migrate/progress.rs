@@ -1,7 +1,7 @@
 //! How far a saga has come, as a migration sees it. All numbers are those of the version that it leaves.
 
+use crate::cluster::recovery::may_be_resent;
 use crate::fault::Fault;
-use crate::limits;
 use crate::query::SagaPhase;
 use crate::saga::at::{At, Item};
 use crate::saga::definition::{SagaStep, StepKind};
@@ -46,7 +46,7 @@ impl Progress {
             !record.key.shadow && (record.restored.is_some() || repeated_starts::may_repeat_saga(txn, record));
         let is_restored = may_have_lost_work && saga.phase()? == SagaPhase::Running;
         // A schedule, an event or a worker may make a lost start again.
-        let recovery = txn.header.recovered_ms().filter(|ms| record.started_ms <= ms.saturating_add(limits::RESEND_MS));
+        let recovery = txn.header.recovered_ms().filter(|ms| may_be_resent(*ms, record.started_ms));
         let is_recovered = recovery.is_some() && !record.key.shadow && !may_have_lost_work;
         let matters = |step: &SagaStep| step.pivot || matches!(step.kind(), StepKind::Queue | StepKind::Each);
         let lost =

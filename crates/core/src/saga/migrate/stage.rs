@@ -145,7 +145,7 @@ fn inherits_status(definition: &SagaDefinition) -> bool {
 
 impl Versions {
     /// Whether the target writes a step below other steps that both have. A saga has the status of the last done step in its text.
-    fn changes_line(&self, step: u32, number: u32) -> bool {
+    pub(super) fn changes_line(&self, step: u32, number: u32) -> bool {
         let all = Steps::first(self.source.definition.steps.len());
         self.numbers.steps(all.filter(|other| other < step)) != self.numbers.steps(all).filter(|other| other < number)
     }
