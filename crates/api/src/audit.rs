@@ -294,6 +294,7 @@ impl Deed {
                 allow_repeats,
                 allow_branch_changes,
                 shared_inbox,
+                from_version: _,
                 identity: _,
                 fences: _,
             }) => {

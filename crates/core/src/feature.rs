@@ -175,6 +175,8 @@ features! {
     Migrations = 12,
     /// Definitions of sagas with `search`.
     PayloadSearch = 12,
+    /// An overdue deadline and the pauses before it end together and in their order, whichever timer fires first.
+    OrderedDeadlines = 12,
 }
 
 impl Feature {

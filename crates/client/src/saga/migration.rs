@@ -45,6 +45,13 @@ impl Migration {
         self
     }
 
+    /// Moves only sagas of this version, and refuses the others as [`OtherVersion`](MigrationCause::OtherVersion); 0: any version.
+    /// Pass the version that a list has shown, so that you do not take back a concurrent migration.
+    pub fn only_from(mut self, version: u32) -> Self {
+        self.request.from_version = version;
+        self
+    }
+
     /// The ids are those of [shadows](super::Saga::shadow).
     pub fn shadow(mut self) -> Self {
         self.request.shadow = true;
@@ -318,12 +325,14 @@ pub enum MigrationCause {
     MayRepeat,
     /// The target's pauses last beyond the saga's deadline.
     PastDeadline,
+    /// The saga has another version than [`Migration::only_from`] names.
+    OtherVersion,
     /// A cause that this version does not know, by name.
     Other(String),
 }
 
 impl MigrationCause {
-    const KNOWN: [Self; 16] = [
+    const KNOWN: [Self; 17] = [
         Self::StepRemoved,
         Self::KindChanged,
         Self::OrderChanged,
@@ -340,6 +349,7 @@ impl MigrationCause {
         Self::Attempted,
         Self::MayRepeat,
         Self::PastDeadline,
+        Self::OtherVersion,
     ];
 
     /// The cause's name, such as `step_removed`.
@@ -361,6 +371,7 @@ impl MigrationCause {
             Self::Attempted => "attempted",
             Self::MayRepeat => "may_repeat",
             Self::PastDeadline => "past_deadline",
+            Self::OtherVersion => "other_version",
             Self::Other(name) => name,
         }
     }

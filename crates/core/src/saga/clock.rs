@@ -3,10 +3,11 @@
 
 use crate::effect::Effect;
 use crate::fault::Fault;
+use crate::feature::Feature;
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::query::{HaltCause, SagaEventKind, SagaPhase};
-use crate::queue::index;
+use crate::queue::{freeze, index};
 use crate::saga::at::At;
 use crate::saga::instance::{Instance, OpenStep, SagaRecord};
 use crate::saga::timeline::Why;
@@ -66,6 +67,25 @@ impl Instance {
         self.advance(txn)
     }
 
+    /// Passes the deadline if it is overdue. The pauses before it end first, since one may take the saga past its pivot. Their timers
+    /// cannot keep that order: a freeze passes over some, and the leader fires others ahead of their turn.
+    pub(crate) fn pass_overdue_deadline(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        while is_due(self.record.deadline_ms, txn.header.cluster_ms) {
+            let earlier =
+                self.record.open.iter().filter(|open| (1..self.record.deadline_ms).contains(&open.wait_until_ms));
+            match earlier.min_by_key(|open| (open.wait_until_ms, open.step)).map(OpenStep::at) {
+                Some(at) if !freeze::is_saga_frozen(txn, self)? => self.end_pause(txn, at)?,
+                Some(_) | None => return self.pass_deadline(txn),
+            }
+        }
+        Ok(())
+    }
+
+    fn end_pause(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
+        self.end_by_itself(txn, at)?;
+        self.advance(txn)
+    }
+
     /// The deadline counts no more: the pivot has begun, or the saga is undone already.
     pub(crate) fn end_deadline(&mut self, txn: &mut Txn<'_>) {
         let due = std::mem::take(&mut self.record.deadline_ms);
@@ -73,6 +93,11 @@ impl Instance {
             index::drop_timer(txn, Timer::SagaDeadline { due, saga: self.number });
         }
     }
+}
+
+/// Whether a timer with this end is due. An end of 0 is no timer.
+pub(crate) fn is_due(end_ms: u64, now_ms: u64) -> bool {
+    (1..=now_ms).contains(&end_ms)
 }
 
 /// Sets the timer of a saga's deadline.
@@ -149,8 +174,12 @@ pub(crate) fn fire_limit(txn: &mut Txn<'_>, key: &[u8]) -> Result<(), Fault> {
 pub(crate) fn fire_wait(txn: &mut Txn<'_>, saga: u64, step: u32, due: u64) -> Result<(), Fault> {
     let expects = |record: &SagaRecord| record.open(step.into()).is_some_and(|open| open.wait_until_ms == due);
     let Some(mut saga) = expecting(txn, saga, expects)? else { return Ok(()) };
-    saga.end_by_itself(txn, step.into())?;
-    saga.advance(txn)?;
+    if txn.header.has(Feature::OrderedDeadlines) {
+        saga.pass_overdue_deadline(txn)?;
+    }
+    if expects(&saga.record) {
+        saga.end_pause(txn, step.into())?;
+    }
     saga.save(txn)
 }
 
@@ -158,7 +187,11 @@ pub(crate) fn fire_wait(txn: &mut Txn<'_>, saga: u64, step: u32, due: u64) -> Re
 pub(crate) fn fire_deadline(txn: &mut Txn<'_>, saga: u64, due: u64) -> Result<(), Fault> {
     let expects = |record: &SagaRecord| record.deadline_ms == due && record.phase == i32::from(SagaPhase::Running);
     let Some(mut saga) = expecting(txn, saga, expects)? else { return Ok(()) };
-    saga.pass_deadline(txn)?;
+    if txn.header.has(Feature::OrderedDeadlines) {
+        saga.pass_overdue_deadline(txn)?;
+    } else {
+        saga.pass_deadline(txn)?;
+    }
     saga.save(txn)
 }
 

@@ -89,6 +89,9 @@ pub struct MigrateSaga {
     /// Conditions on the whole request.
     #[prost(message, repeated, tag = "10")]
     pub fences: Vec<Fence>,
+    /// Only sagas of this version move; 0: of any.
+    #[prost(uint32, tag = "11")]
+    pub from_version: u32,
 }
 
 /// Carries out a `MigrateSaga`.
@@ -245,6 +248,7 @@ struct Move {
 impl Move {
     /// Looks at a saga, and changes nothing.
     fn checked(txn: &mut Txn<'_>, saga: &mut Instance, target: &Plan, command: &MigrateSaga) -> Result<Self, Stop> {
+        check::version(saga, command.from_version)?;
         let versions = Versions::between(saga.plan(), target.clone());
         let progress = Progress::of(txn, saga)?;
         let changes = if progress.may_have_lost_work || progress.is_recovered {
@@ -287,7 +291,7 @@ impl Move {
         follow::close_halted(txn, &mut saga, &progress)?;
         record::update(&mut saga, &versions, &progress, &branches, workers);
         clocks::keep_windows(&mut saga, &versions)?;
-        let is_overdue = clocks::thaw(txn, &mut saga, &versions)?;
+        let has_thawed = clocks::thaw(txn, &mut saga, &versions)?;
         definitions::move_saga(txn, &saga.record, command.version)?;
         rows.write(txn, &mut saga);
         renumber::run(txn, &mut saga, &versions.numbers)?;
@@ -295,7 +299,6 @@ impl Move {
         record::distrust_steps(&mut saga, &to_confirm);
         saga.note(txn, SagaEventKind::Migrated, None, Why::reason(&text));
         saga.index_all(txn)?;
-        clocks::revisit_overdue(txn, &saga)?;
 
         let before = follow::Before::of(&saga);
         let moved = follow::messages(txn, &mut saga, &versions.source.definition)?;
@@ -312,10 +315,12 @@ impl Move {
             saga.halt_for_changes(txn)?;
         }
         saga.end_deferrals(txn, None)?;
-        if is_overdue && saga.record.deadline_ms != 0 {
-            saga.pass_deadline(txn)?;
+        // Before a new queue can deliver its pivot.
+        if has_thawed {
+            saga.pass_overdue_deadline(txn)?;
         }
         saga.advance(txn)?;
+        clocks::revisit_overdue(txn, &saga)?;
 
         let result = before.report(&saga, moved);
         saga.save(txn)?;

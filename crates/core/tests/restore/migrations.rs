@@ -1,7 +1,8 @@
 //! Sagas that migrate while a paused restore has frozen their clocks.
 
-use ticketrail_core::command::{MigrateSaga, SagaAfter, SagaEvents, SagaName};
+use ticketrail_core::command::{FireTimers, MigrateSaga, SagaAfter, SagaEvents, SagaName};
 use ticketrail_core::reply::MigrationOutcome;
+use ticketrail_core::{TimerKind, due_timers};
 
 use super::*;
 
@@ -13,15 +14,19 @@ fn order(steps: Vec<SagaStep>, deadline_ms: u64) -> SagaDefinition {
     SagaDefinition { name: "order".into(), steps, deadline_ms, ..SagaDefinition::default() }
 }
 
+fn start(machine: &mut Machine, definition: SagaDefinition) {
+    machine.does(Command::PutSaga(PutSaga { namespace: "shop".into(), definition: Some(definition) }));
+    let start = SagaChange { saga: Some(saga("order")), verb: Some(SagaVerb::Start(StartSaga::default())) };
+    machine.does(Command::Commit(Commit { saga: vec![start], atomic: true, ..Commit::default() }));
+}
+
 /// Only the queue `old` is still frozen, and a saga of this definition has waited for 20 seconds.
 fn frozen(definition: SagaDefinition) -> Machine {
     let mut machine = Machine::new();
     for name in ["old", "new"] {
         machine.creates(name, QueueSettings::default());
     }
-    machine.does(Command::PutSaga(PutSaga { namespace: "shop".into(), definition: Some(definition) }));
-    let start = SagaChange { saga: Some(saga("order")), verb: Some(SagaVerb::Start(StartSaga::default())) };
-    machine.does(Command::Commit(Commit { saga: vec![start], atomic: true, ..Commit::default() }));
+    start(&mut machine, definition);
     machine.restores_paused();
     machine.resumes("new");
     machine.waits(20_000);
@@ -85,6 +90,43 @@ fn a_resume_starts_a_running_window_again_with_its_own_length() {
         machine.resumes("old");
         has_a_full_window(&mut machine);
     }
+}
+
+#[test]
+fn a_pause_and_a_deadline_end_in_their_order_whichever_timer_fires() {
+    let pause = |wait_ms| SagaStep { name: "rest".into(), wait_ms, ..SagaStep::default() };
+    let confirm = SagaStep { name: "confirm".into(), pivot: true, ..SagaStep::default() };
+    let ship = SagaStep { pivot: true, ..pay("old", 0) };
+    for (steps, phase) in [
+        (vec![pause(5_000), confirm, pay("old", 0)], SagaPhase::Running),
+        (vec![pause(5_000), ship], SagaPhase::Compensated),
+    ] {
+        for timer in 0..2 {
+            let mut machine = Machine::new();
+            machine.creates("old", QueueSettings::default());
+            start(&mut machine, order(steps.clone(), 10_000));
+            // Time passes without a tick.
+            for _ in 0..=10_000 / limits::CLOCK_STEP_MS {
+                machine.now += limits::CLOCK_STEP_MS;
+                machine.does(Command::FireTimers(FireTimers::default()));
+            }
+            let due = due_timers(&machine.view, TimerKind::OfSagas, &Default::default(), 10).expect("no fault").timers;
+            assert_eq!(due.len(), 2);
+            machine.does(Command::FireTimers(FireTimers { keys: vec![due[timer].0.clone()] }));
+            assert_eq!(machine.phase("order"), Some(phase), "timer {timer}");
+            machine.waits(1);
+            assert_eq!(machine.phase("order"), Some(phase), "timer {timer}");
+        }
+    }
+}
+
+#[test]
+fn a_pivot_after_an_overdue_pause_is_not_sent_after_the_deadline() {
+    let pause = SagaStep { name: "rest".into(), wait_ms: 5_000, ..SagaStep::default() };
+    let steps = |queue| vec![pause.clone(), SagaStep { pivot: true, ..pay(queue, 0) }];
+    let mut machine = frozen(order(steps("old"), 10_000));
+    migrate(&mut machine, order(steps("new"), 10_000));
+    assert_eq!(machine.phase("order"), Some(SagaPhase::Compensated));
 }
 
 #[test]

@@ -431,3 +431,25 @@ fn a_migration_waits_for_its_quota() {
     let report = rail("porter", "saga migrate order --to 2 --all --dry-run -o json").ends(0).json();
     assert_eq!(counts(&report), [1, 0, 0, 0, 0]);
 }
+
+#[test]
+fn a_running_migration_does_not_take_back_another() {
+    for selection in [&["--all"][..], &["--from=1"], &["o-1", "o-2"]] {
+        let server = Server::start(&[]);
+        apply(&server, PAY);
+        start(&server, "o-1");
+        let message = rail(&server, "msg receive pay --wait 20s --lease 10m -o jsonl").ends(0).json();
+        start(&server, "o-2");
+        apply(&server, "{name: pay, queue: charge}");
+        let command =
+            ["saga", "migrate", "order", "--to=2", "--allow-repeats", "--allow-branch-changes", "--reason=fix"];
+        let mut first = Background::rail(&server, &[&command, selection].concat());
+        poll(DEADLINE, || Ok((version(&server, "o-2") == 2).then_some(()))).expect("the free saga moves");
+
+        apply(&server, &format!("{PAY}, {SHIP}"));
+        migrate(&server, "o-1 --to 3 --reason ship").ends(0);
+        rail(&server, &format!("msg release {}", message["lease_token"].as_str().expect("a token"))).ends(0);
+        first.ends(3);
+        assert_eq!(version(&server, "o-1"), 3, "{selection:?}");
+    }
+}

@@ -26,6 +26,7 @@ pub(crate) fn command(wire: v1::MigrateSagaRequest, identity: String) -> Result<
         announce,
         allow_branch_changes,
         shared_inbox,
+        from_version,
         fences,
     } = wire;
     let saga = SagaName { namespace: field::namespace(namespace)?, name: field::queue_name("definition", definition)? };
@@ -58,6 +59,7 @@ pub(crate) fn command(wire: v1::MigrateSagaRequest, identity: String) -> Result<
         allow_repeats,
         allow_branch_changes,
         shared_inbox,
+        from_version,
         fences,
     })
 }

@@ -96,9 +96,9 @@ impl Walk {
                 chosen.push(saga);
             }
         }
-        for is_shadow in [false, true] {
-            let ids = chosen.iter().filter(|saga| saga.shadow == is_shadow).map(|saga| saga.key.id.clone());
-            if let Err(error) = task.send(ids.collect(), is_shadow, &mut tally).await {
+        chosen.sort_by_key(|saga| (saga.shadow, saga.version));
+        for batch in chosen.chunk_by(|one, other| (one.shadow, one.version) == (other.shadow, other.version)) {
+            if let Err(error) = task.send(batch, &mut tally).await {
                 // A batch can take several calls, and the error is only that of the last.
                 self.has_lost_answers |= task.confirmed.is_some() && !is_denied(&error);
                 return Err(error);
@@ -138,9 +138,11 @@ impl Task<'_> {
         })
     }
 
-    /// Sends a batch, and counts its results. The client sends the rest again after a short answer.
-    async fn send(&self, ids: Vec<String>, is_shadow: bool, tally: &mut Tally) -> Result<(), Error> {
-        let migration = Migration::new(self.definition, self.to);
+    /// Sends sagas of one version, all shadows or none, and counts the results. The client sends the rest again after a short answer.
+    async fn send(&self, batch: &[SagaInfo], tally: &mut Tally) -> Result<(), Error> {
+        let Some(&SagaInfo { shadow: is_shadow, version, .. }) = batch.first() else { return Ok(()) };
+        let ids = Vec::from_iter(batch.iter().map(|saga| saga.key.id.clone()));
+        let migration = Migration::new(self.definition, self.to).only_from(version);
         let migration = if is_shadow { migration.shadow() } else { migration };
         let migration = self.allowed.iter().fold(migration, |migration, risk| risk.allow(migration));
         let (client, migration) = match self.confirmed {

@@ -20,6 +20,17 @@ use crate::state::Txn;
 /// A change that a step does not survive: its cause, the step, and what the target does with it.
 type Conflict<'a> = (MigrationCause, &'a str, &'static str);
 
+/// Checks that the saga has the version that the caller has seen, if it names one.
+pub(super) fn version(saga: &Instance, expected: u32) -> Result<(), Stop> {
+    let version = saga.record.version;
+    if expected == 0 || expected == version {
+        return Ok(());
+    }
+    let advice = "another migration may have moved it, so check which version it should have";
+    Err(MigrationCause::OtherVersion
+        .at("", format!("expected version {expected}, but it has version {version}; {advice}")))
+}
+
 /// Checks each step that has begun, or that an earlier cluster may have carried out.
 pub(super) fn steps(saga: &Instance, versions: &Versions, progress: &Progress) -> Result<(), Stop> {
     for step in progress.begun.iter() {

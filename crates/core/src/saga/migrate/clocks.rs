@@ -4,7 +4,7 @@
 use super::Versions;
 use crate::fault::Fault;
 use crate::queue::freeze;
-use crate::saga::clock;
+use crate::saga::clock::{self, is_due};
 use crate::saga::instance::{Instance, OpenStep};
 use crate::state::Txn;
 
@@ -19,8 +19,7 @@ pub(super) fn keep_windows(saga: &mut Instance, versions: &Versions) -> Result<(
     Ok(())
 }
 
-/// Gives the open steps their full time, as a resume would, if the saga is about to leave its last frozen queue. Returns whether it
-/// must then pass its deadline at once, before a new queue delivers its pivot.
+/// Gives the open steps their full time, as a resume would, if the saga is about to leave its last frozen queue. Returns whether it is.
 pub(super) fn thaw(txn: &mut Txn<'_>, saga: &mut Instance, versions: &Versions) -> Result<bool, Fault> {
     if !freeze::is_saga_frozen(txn, saga)? || freeze::is_frozen_in(txn, saga, &versions.target.definition)? {
         return Ok(false);
@@ -32,10 +31,7 @@ pub(super) fn thaw(txn: &mut Txn<'_>, saga: &mut Instance, versions: &Versions) 
         clock::set_limit(txn, saga.number, &open);
         saga.record.open_mut(open.at()).into_iter().for_each(|stored| *stored = open);
     }
-    // A pause that has ended first may take it past its pivot, so a tick fires both in their order.
-    let deadline_ms = saga.record.deadline_ms;
-    let is_first = !saga.record.open.iter().any(|open| is_due(open.wait_until_ms, deadline_ms));
-    Ok(is_due(deadline_ms, txn.header.cluster_ms) && is_first)
+    Ok(true)
 }
 
 /// Lets the next tick find the overdue timers of a saga that has moved.
@@ -47,9 +43,4 @@ pub(super) fn revisit_overdue(txn: &mut Txn<'_>, saga: &Instance) -> Result<(), 
         freeze::revisit_timers(txn);
     }
     Ok(())
-}
-
-/// An end of 0 is no timer.
-fn is_due(end_ms: u64, now_ms: u64) -> bool {
-    (1..=now_ms).contains(&end_ms)
 }

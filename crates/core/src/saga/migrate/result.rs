@@ -147,6 +147,8 @@ pub enum MigrationCause {
     /// A step or an undo has another queue, and a worker of the old one may have done it. After a restore: it may have been done
     /// in another version, or by hand.
     MayRepeat = 16,
+    /// The saga has another version than the request expects.
+    OtherVersion = 17,
 }
 
 impl MigrationCause {
@@ -169,6 +171,7 @@ impl MigrationCause {
             Self::Attempted => "attempted",
             Self::MayRepeat => "may_repeat",
             Self::PastDeadline => "past_deadline",
+            Self::OtherVersion => "other_version",
         }
     }
 

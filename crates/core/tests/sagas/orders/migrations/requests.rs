@@ -25,6 +25,20 @@ fn a_batch_answers_for_each_saga_and_can_be_sent_again() -> Done {
 }
 
 #[test]
+fn only_a_saga_of_the_expected_version_moves() -> Done {
+    let mut world = started(vec![pay()], ORDER)?;
+    let second = world.store(definition(vec![pay(), plain("pack")]))?;
+    start_other(&mut world, key("o-2"))?;
+    let third = world.store(definition(vec![pay(), plain("wrap")]))?;
+    let command = MigrateSaga { from_version: second, ..request(third, &["o-1", "o-2"]) };
+    for outcome in [Migrated, Duplicate] {
+        let said = Vec::from_iter(results(&mut world, &command)?.iter().map(|one| (one.outcome(), one.cause)));
+        assert_eq!(said, [(Refused, Some(MigrationCause::OtherVersion.into())), (outcome, None)]);
+    }
+    Ok(())
+}
+
+#[test]
 fn a_saga_that_is_named_twice_moves_once() -> Done {
     let mut world = World { is_modelled: false, ..started(vec![pay()], ORDER)? };
     let version = world.store(definition(vec![pay(), behind(&[], plain("fraud"))]))?;

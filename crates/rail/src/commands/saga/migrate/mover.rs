@@ -1,6 +1,6 @@
 //! Finds the sagas of a migration, and sends them to the server batch by batch. It stores nothing, so it can stop at any point.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ticketrail_client::saga::{Migration, MigrationCause, MigrationOutcome, SagaInfo, SagaMigration};
@@ -19,13 +19,16 @@ const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(100), Duration
 /// Whether a saga is a shadow, and its id.
 type Key = (bool, String);
 
+/// Sagas to send, each with the version that it was seen to have; 0: none yet. The server refuses one that has moved since.
+type Selection = BTreeMap<Key, u32>;
+
 pub(super) struct Mover<'a> {
     client: &'a Client,
     args: &'a Migrate,
     /// The last result for each saga.
     results: BTreeMap<Key, MigrationLine>,
     /// The sagas whose last result is `leased`.
-    leased: BTreeSet<Key>,
+    leased: Selection,
     /// How many unfinished sagas had the target version at the first look, and have no result.
     at_target: usize,
     /// Whether a dry run asks for outputs. It does until it is denied them.
@@ -41,7 +44,7 @@ impl<'a> Mover<'a> {
             client,
             args,
             results: BTreeMap::new(),
-            leased: BTreeSet::new(),
+            leased: Selection::new(),
             at_target: 0,
             with_outputs: args.dry_run,
             has_more: false,
@@ -78,7 +81,7 @@ impl<'a> Mover<'a> {
             // A malformed id is refused before the batches ahead of it have moved.
             self.client.admin().migrate_sagas(&Migration::new(definition, *to).dry_run(), ids).await?;
         }
-        self.send(ids.iter().map(|id| (*shadow, id.clone())).collect()).await
+        self.send(ids.iter().map(|id| ((*shadow, id.clone()), 0)).collect()).await
     }
 
     /// Looks again after each round, since a saga may have come to match the filter meanwhile.
@@ -98,9 +101,9 @@ impl<'a> Mover<'a> {
     }
 
     /// The selected sagas that have no result yet, and the number of unfinished ones that have the target version.
-    async fn look(&mut self) -> Result<(BTreeSet<Key>, usize), Error> {
+    async fn look(&mut self) -> Result<(Selection, usize), Error> {
         let Migrate { definition, to, filter, dry_run, .. } = self.args;
-        let (mut found, mut at_target, mut listed) = (BTreeSet::new(), 0, 0);
+        let (mut found, mut at_target, mut listed) = (Selection::new(), 0, 0);
         for list in filter.lists(&self.client.saga(definition), *dry_run) {
             let mut next = Some(String::new());
             while let Some(token) = next {
@@ -109,7 +112,7 @@ impl<'a> Mover<'a> {
                 self.progress.count("listing", listed);
                 for saga in page.sagas.iter().filter(|saga| filter.from.is_none_or(|from| from == saga.version)) {
                     at_target += usize::from(saga.version == *to && !dry_run);
-                    found.extend(self.select(saga));
+                    found.extend(self.select(saga).map(|key| (key, saga.version)));
                 }
                 next = page.next;
             }
@@ -151,16 +154,19 @@ impl<'a> Mover<'a> {
     }
 
     /// Sends one batch at a time, which leaves the cluster room for its other work.
-    async fn send(&mut self, sagas: BTreeSet<Key>) -> Result<(), Error> {
+    async fn send(&mut self, sagas: Selection) -> Result<(), Error> {
         // One request each, so that an error hides no result.
         let (what, size) =
             if self.args.dry_run { ("checking", Migration::BATCH) } else { ("moving", Migration::MOVE_BATCH) };
+        let mut groups: BTreeMap<(bool, u32), Vec<&str>> = BTreeMap::new();
+        for ((shadow, id), version) in &sagas {
+            groups.entry((*shadow, *version)).or_default().push(id);
+        }
         let mut done = 0;
-        for shadow in [false, true] {
-            let ids: Vec<&str> = sagas.iter().filter(|key| key.0 == shadow).map(|key| key.1.as_str()).collect();
+        for ((shadow, version), ids) in groups {
             for batch in ids.chunks(size) {
                 self.progress.bar(what, done, sagas.len());
-                for result in self.send_batch(shadow, batch).await? {
+                for result in self.send_batch(shadow, version, batch).await? {
                     self.record(shadow, result);
                 }
                 done += batch.len();
@@ -169,9 +175,9 @@ impl<'a> Mover<'a> {
         Ok(())
     }
 
-    async fn send_batch(&mut self, shadow: bool, ids: &[&str]) -> Result<Vec<SagaMigration>, Error> {
+    async fn send_batch(&mut self, shadow: bool, from: u32, ids: &[&str]) -> Result<Vec<SagaMigration>, Error> {
         let Migrate { definition, to, dry_run, reason, .. } = self.args;
-        let migration = Migration::new(definition, *to).reason(reason.as_deref().unwrap_or_default());
+        let migration = Migration::new(definition, *to).only_from(from).reason(reason.as_deref().unwrap_or_default());
         let migration = if shadow { migration.shadow() } else { migration };
         let migration = if self.args.allow_repeats { migration.allow_repeats() } else { migration };
         let migration = if self.args.shared_inbox { migration.shared_inbox() } else { migration };
@@ -190,7 +196,7 @@ impl<'a> Mover<'a> {
     fn record(&mut self, shadow: bool, mut result: SagaMigration) {
         let key = (shadow, result.id.clone());
         if result.cause == Some(MigrationCause::Leased) {
-            self.leased.insert(key.clone());
+            self.leased.insert(key.clone(), result.from_version);
         } else {
             self.leased.remove(&key);
         }
