@@ -1,6 +1,8 @@
 //! The clocks of a saga. What a step may take counts on the lease clock, which stands still in an outage, so that no
 //! outage of ours fails a step. All else counts on cluster time. Each is over when its timer has fired.
 
+use std::collections::BTreeSet;
+
 use crate::effect::Effect;
 use crate::fault::Fault;
 use crate::feature::Feature;
@@ -76,6 +78,18 @@ impl Instance {
             match earlier.min_by_key(|open| (open.wait_until_ms, open.step)).map(OpenStep::at) {
                 Some(at) if !freeze::is_saga_frozen(txn, self)? => self.end_pause(txn, at)?,
                 Some(_) | None => return self.pass_deadline(txn),
+            }
+        }
+        Ok(())
+    }
+
+    /// Ends the pauses that are overdue, in their order.
+    pub(crate) fn end_overdue_pauses(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        let overdue = self.record.open.iter().filter(|open| is_due(open.wait_until_ms, txn.header.cluster_ms));
+        for (due, step) in BTreeSet::from_iter(overdue.map(|open| (open.wait_until_ms, open.step))) {
+            // An earlier one may have halted the saga.
+            if pauses_until(&self.record, step, due) {
+                self.end_pause(txn, step.into())?;
             }
         }
         Ok(())
@@ -170,9 +184,13 @@ pub(crate) fn fire_limit(txn: &mut Txn<'_>, key: &[u8]) -> Result<(), Fault> {
     saga.save(txn)
 }
 
+fn pauses_until(record: &SagaRecord, step: u32, due: u64) -> bool {
+    record.open(step.into()).is_some_and(|open| open.wait_until_ms == due)
+}
+
 /// A pause is over.
 pub(crate) fn fire_wait(txn: &mut Txn<'_>, saga: u64, step: u32, due: u64) -> Result<(), Fault> {
-    let expects = |record: &SagaRecord| record.open(step.into()).is_some_and(|open| open.wait_until_ms == due);
+    let expects = |record: &SagaRecord| pauses_until(record, step, due);
     let Some(mut saga) = expecting(txn, saga, expects)? else { return Ok(()) };
     if txn.header.has(Feature::OrderedDeadlines) {
         saga.pass_overdue_deadline(txn)?;

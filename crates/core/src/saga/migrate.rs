@@ -315,9 +315,10 @@ impl Move {
             saga.halt_for_changes(txn)?;
         }
         saga.end_deferrals(txn, None)?;
-        // Before a new queue can deliver its pivot.
+        // Before a new queue can deliver its pivot, or a scan takes its late timers for a stall.
         if has_thawed {
             saga.pass_overdue_deadline(txn)?;
+            saga.end_overdue_pauses(txn)?;
         }
         saga.advance(txn)?;
         clocks::revisit_overdue(txn, &saga)?;

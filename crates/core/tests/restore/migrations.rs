@@ -1,7 +1,7 @@
 //! Sagas that migrate while a paused restore has frozen their clocks.
 
 use ticketrail_core::command::{FireTimers, MigrateSaga, SagaAfter, SagaEvents, SagaName};
-use ticketrail_core::reply::MigrationOutcome;
+use ticketrail_core::reply::{MigrationOutcome, SagaMigration};
 use ticketrail_core::{TimerKind, due_timers};
 
 use super::*;
@@ -34,7 +34,7 @@ fn frozen(definition: SagaDefinition) -> Machine {
     machine
 }
 
-fn migrate(machine: &mut Machine, target: SagaDefinition) {
+fn migrate(machine: &mut Machine, target: SagaDefinition) -> SagaMigration {
     machine.does(Command::PutSaga(PutSaga { namespace: "shop".into(), definition: Some(target) }));
     let saga = Some(SagaName { namespace: "shop".into(), name: "order".into() });
     let command =
@@ -43,6 +43,7 @@ fn migrate(machine: &mut Machine, target: SagaDefinition) {
         panic!("expected the results of a migration")
     };
     assert_eq!(migrated.results[0].outcome(), MigrationOutcome::Migrated, "{migrated:?}");
+    migrated.results[0].clone()
 }
 
 /// The saga is undone ten seconds from now, and no sooner.
@@ -73,11 +74,11 @@ fn an_open_step_gets_its_full_window_whether_or_not_it_is_renumbered() {
 }
 
 #[test]
-fn an_overdue_pause_ends() {
+fn an_overdue_pause_ends_in_the_entry_of_the_migration() {
     let pause = SagaStep { name: "rest".into(), wait_ms: 10_000, ..SagaStep::default() };
     let mut machine = frozen(order(vec![pause.clone(), pay("old", 0)], limits::DAY_MS));
-    migrate(&mut machine, order(vec![pause, pay("new", 0)], limits::DAY_MS));
-    machine.waits(1);
+    let result = migrate(&mut machine, order(vec![pause, pay("new", 0)], limits::DAY_MS));
+    assert_eq!(result.started_steps, ["pay"]);
     machine.settles("new", Verdict::Ack(Ack::default()));
     assert_eq!(machine.phase("order"), Some(SagaPhase::Completed));
 }

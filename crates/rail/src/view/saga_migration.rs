@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Serialize, Serializer};
-use ticketrail_client::saga::{MigrationCause, MigrationOutcome, MissedUndo, SagaInfo, SagaMigration};
+use ticketrail_client::saga::{MigrationCause, MigrationOutcome, MissedUndo, Phase, SagaMigration};
 
 use super::saga_step::payload;
 use crate::output::{Card, Row};
@@ -65,16 +65,16 @@ impl MigrationLine {
     }
 
     /// A saga of a newer version than the target.
-    pub(crate) fn newer(saga: &SagaInfo) -> Self {
+    pub(crate) fn newer(id: &str, shadow: bool, version: u32, phase: Phase) -> Self {
         Self {
-            id: saga.key.id.clone(),
-            shadow: saga.shadow,
+            id: id.to_owned(),
+            shadow,
             outcome: MigrationOutcome::Refused,
-            from_version: saga.version,
-            phase: Some(saga.phase.as_str()),
+            from_version: version,
+            phase: Some(phase.as_str()),
             cause: Some(NEWER_VERSION.to_owned()),
             step: String::new(),
-            text: format!("its version is newer than the target; to move it back, add --from {}", saga.version),
+            text: format!("its version is newer than the target; to move it back, add --from {version}"),
             started_steps: Vec::new(),
             started_undos: Vec::new(),
             moved_steps: Vec::new(),

@@ -272,6 +272,15 @@ fn a_newer_saga_moves_back_only_if_it_is_asked_to() {
     let report = migrate(&server, "--to 2 --all --reason fix -o json").ends(3).json();
     assert_eq!((counts(&report), &report["refusals"][0]["cause"]), ([1, 1, 1, 0, 0], &json!("newer_version")));
     assert_eq!(version(&server, "o-3"), 3);
+    for (options, cause) in
+        [("--wait 1s", "newer_version"), ("--dry-run", "newer_version"), ("--from 1", "other_version")]
+    {
+        let report = migrate(&server, &format!("o-3 --to 2 --reason back -o json {options}")).ends(5).json();
+        assert_eq!((&report["refusals"][0]["cause"], &report["sagas"][0]["phase"]), (&json!(cause), &json!("running")));
+    }
+    start(&server, "o-4");
+    migrate(&server, "o-4 --to 2 --from 3 --reason back").ends(0);
+    assert_eq!([version(&server, "o-3"), version(&server, "o-4")], [3, 2]);
     migrate(&server, "--to 2 --from 3 --reason back").ends(0);
     assert_eq!(version(&server, "o-3"), 2);
 }

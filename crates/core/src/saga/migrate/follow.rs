@@ -179,13 +179,15 @@ pub(super) fn mended_steps(txn: &mut Txn<'_>, saga: &mut Instance) -> Result<(),
 /// What was under way before a renumbered saga went on.
 pub(super) struct Before {
     open: BTreeSet<(At, bool)>,
-    ended: Steps,
+    /// The steps that have ended, and the running pauses.
+    begun: Steps,
 }
 
 impl Before {
     pub(super) fn of(saga: &Instance) -> Self {
         let open = saga.record.open.iter().map(|open| (open.at(), open.undo)).collect();
-        Self { open, ended: saga.record.marks().ended() | Steps(saga.record.early) }
+        let pausing = saga.record.open.iter().filter(|open| open.wait_until_ms != 0).map(|open| open.step).collect();
+        Self { open, begun: saga.record.marks().ended() | Steps(saga.record.early) | pausing }
     }
 
     /// What has happened since.
@@ -198,7 +200,7 @@ impl Before {
             |steps: Steps| steps.iter().filter_map(|step| Some(saga.definition.step(step)?.name.clone())).collect();
         SagaMigration {
             phase: saga.record.phase,
-            started_steps: names(opened(false) | saga.record.marks().succeeded().without(self.ended)),
+            started_steps: names(opened(false) | saga.record.marks().succeeded().without(self.begun)),
             started_undos: names(opened(true)),
             moved_steps: names(moved),
             halted: saga.record.halt_cause().is_some(),

@@ -28,6 +28,9 @@ pub(super) struct Migrate {
     /// The target version
     #[arg(long, value_name = "VERSION", value_parser = version)]
     to: u32,
+    /// Only sagas of this version. No saga moves back to an older version without it
+    #[arg(long, value_name = "VERSION", value_parser = version)]
+    from: Option<u32>,
     /// The ids are those of shadow sagas, which send no messages. A selection without ids includes shadows
     #[arg(long, requires = "ids", conflicts_with = "filter")]
     shadow: bool,
@@ -91,18 +94,22 @@ impl Migrate {
     /// Refuses bad input, even if it would select no saga.
     async fn check(&self, client: &Client) -> Result<(), Failure> {
         let Self { definition, to, .. } = self;
-        if self.ids.is_empty() && !self.filter.is_set() && !self.dry_run {
+        if self.ids.is_empty() && self.from.is_none() && !self.filter.is_set() && !self.dry_run {
             let next = "name their ids, or add --all, --from VERSION or a filter such as --status";
             return Err(Failure::usage("expected the sagas to move, but none are selected", next));
         }
-        self.filter.check(*to, self.dry_run)?;
+        if self.from == Some(*to) {
+            let what = format!("expected two versions, but --from and --to are both {to}");
+            return Err(Failure::usage(what, "give the version that the sagas have now to --from"));
+        }
+        self.filter.check(self.dry_run)?;
         let admin = client.admin();
         // Without ids, this only checks the cluster's format.
         admin.migrate_sagas(&Migration::new(definition, *to), [""; 0]).await?;
         let newest = admin.saga_definition(definition).await?.version;
         let see =
             format!("`{}` shows the versions in use", command_in(client.namespace(), "saga ls", &[definition], ""));
-        if let Some(unknown) = [Some(*to), self.filter.from].into_iter().flatten().find(|version| *version > newest) {
+        if let Some(unknown) = [Some(*to), self.from].into_iter().flatten().find(|version| *version > newest) {
             let what = format!("expected a version of {definition} up to {newest}, but got {unknown}");
             return Err(Failure::usage(what, format!("store a new version with `rail saga apply FILE`; {see}")));
         }

@@ -13,12 +13,9 @@ use crate::parse;
 #[derive(Debug, Args)]
 #[group(id = "filter")]
 pub(super) struct Filter {
-    /// Every unfinished saga. One of a newer version than the target moves back only with --from, or by its id
+    /// Every unfinished saga
     #[arg(long)]
     all: bool,
-    /// Only sagas of this version
-    #[arg(long, value_name = "VERSION", value_parser = super::version)]
-    pub(super) from: Option<u32>,
     /// Only sagas in this phase
     #[arg(long, value_enum)]
     phase: Option<PhaseArg>,
@@ -41,12 +38,12 @@ pub(super) struct Filter {
 
 impl Filter {
     pub(super) fn is_set(&self) -> bool {
-        self.all || self.from.is_some() || self.reads_state()
+        self.all || self.reads_state()
     }
 
     /// Whether it selects by how far a saga has come.
     pub(super) fn reads_state(&self) -> bool {
-        let Self { all: _, from: _, phase, status, failing, stuck, search, older_than } = self;
+        let Self { all: _, phase, status, failing, stuck, search, older_than } = self;
         [*failing, *stuck, phase.is_some(), status.is_some(), search.is_some(), older_than.is_some()].contains(&true)
     }
 
@@ -56,11 +53,7 @@ impl Filter {
     }
 
     /// Refuses a filter under which no saga could ever move.
-    pub(super) fn check(&self, to: u32, dry_run: bool) -> Result<(), Failure> {
-        if self.from == Some(to) {
-            let what = format!("expected two versions, but --from and --to are both {to}");
-            return Err(Failure::usage(what, "give the version that the sagas have now to --from"));
-        }
+    pub(super) fn check(&self, dry_run: bool) -> Result<(), Failure> {
         match self.phase {
             Some(phase) if self.is_for_ended() && !dry_run => Err(Failure::usage(
                 format!("expected unfinished sagas, but those that are {} have ended", Phase::from(phase).as_str()),

@@ -1,9 +1,9 @@
 //! Finds the sagas of a migration, and sends them to the server batch by batch. It stores nothing, so it can stop at any point.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ticketrail_client::saga::{Migration, MigrationCause, MigrationOutcome, SagaInfo, SagaMigration};
+use ticketrail_client::saga::{Migration, MigrationCause, MigrationOutcome, Phase, SagaInfo, SagaMigration};
 use ticketrail_client::{Client, Error, Reason};
 use tokio::time::Instant;
 
@@ -19,7 +19,7 @@ const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(100), Duration
 /// Whether a saga is a shadow, and its id.
 type Key = (bool, String);
 
-/// Sagas to send, each with the version that it was seen to have; 0: none yet. The server refuses one that has moved since.
+/// Sagas to send, each with the version that it was seen to have. The server refuses one that has moved since.
 type Selection = BTreeMap<Key, u32>;
 
 pub(super) struct Mover<'a> {
@@ -29,8 +29,8 @@ pub(super) struct Mover<'a> {
     results: BTreeMap<Key, MigrationLine>,
     /// The sagas whose last result is `leased`.
     leased: Selection,
-    /// How many unfinished sagas had the target version at the first look, and have no result.
-    at_target: usize,
+    /// The unfinished sagas that were seen to have the target version, and have no result.
+    at_target: BTreeSet<Key>,
     /// Whether a dry run asks for outputs. It does until it is denied them.
     with_outputs: bool,
     /// Whether the last look still found new sagas.
@@ -45,7 +45,7 @@ impl<'a> Mover<'a> {
             args,
             results: BTreeMap::new(),
             leased: Selection::new(),
-            at_target: 0,
+            at_target: BTreeSet::new(),
             with_outputs: args.dry_run,
             has_more: false,
             progress: Progress::new(),
@@ -70,27 +70,33 @@ impl<'a> Mover<'a> {
             complete: has_finished && !self.has_more,
             with_outputs: self.with_outputs,
             by_id: !self.args.ids.is_empty(),
-            at_target: self.at_target,
+            at_target: self.at_target.len(),
         };
         MigrationCard::new(heading, self.results.into_values().collect())
     }
 
+    /// Asks for the versions first. That also refuses a malformed id before the batches ahead of it have moved.
     async fn send_named(&mut self) -> Result<(), Error> {
-        let Migrate { definition, to, ids, shadow, dry_run, .. } = self.args;
-        if ids.len() > Migration::MOVE_BATCH && !dry_run {
-            // A malformed id is refused before the batches ahead of it have moved.
-            self.client.admin().migrate_sagas(&Migration::new(definition, *to).dry_run(), ids).await?;
+        let Migrate { definition, to, from, ids, shadow, .. } = self.args;
+        // With this condition, the server answers for each saga as it is, and tries no move.
+        let look = Migration::new(definition, *to).only_from(*to).dry_run();
+        let look = if *shadow { look.shadow() } else { look };
+        let mut found = Selection::new();
+        for saga in self.client.admin().migrate_sagas(&look, ids).await? {
+            let key = (*shadow, saga.id.clone());
+            if saga.outcome == MigrationOutcome::NotFound {
+                self.record(*shadow, saga);
+            } else if !self.refuse_newer(&key, saga.from_version, saga.phase) {
+                found.insert(key, from.unwrap_or(saga.from_version));
+            }
         }
-        self.send(ids.iter().map(|id| ((*shadow, id.clone()), 0)).collect()).await
+        self.send(found).await
     }
 
     /// Looks again after each round, since a saga may have come to match the filter meanwhile.
     async fn send_selected(&mut self) -> Result<(), Error> {
-        for look in 0..LOOKS {
-            let (found, at_target) = self.look().await?;
-            if look == 0 {
-                self.at_target = at_target;
-            }
+        for _ in 0..LOOKS {
+            let found = self.look().await?;
             self.has_more = !found.is_empty() && !self.args.dry_run;
             self.send(found).await?;
             if !self.has_more {
@@ -100,42 +106,54 @@ impl<'a> Mover<'a> {
         Ok(())
     }
 
-    /// The selected sagas that have no result yet, and the number of unfinished ones that have the target version.
-    async fn look(&mut self) -> Result<(Selection, usize), Error> {
-        let Migrate { definition, to, filter, dry_run, .. } = self.args;
-        let (mut found, mut at_target, mut listed) = (Selection::new(), 0, 0);
+    /// The selected sagas that have no result yet.
+    async fn look(&mut self) -> Result<Selection, Error> {
+        let Migrate { definition, from, filter, dry_run, .. } = self.args;
+        let (mut found, mut listed) = (Selection::new(), 0);
         for list in filter.lists(&self.client.saga(definition), *dry_run) {
             let mut next = Some(String::new());
             while let Some(token) = next {
                 let page = list.clone().after(token).await?;
                 listed += page.sagas.len();
                 self.progress.count("listing", listed);
-                for saga in page.sagas.iter().filter(|saga| filter.from.is_none_or(|from| from == saga.version)) {
-                    at_target += usize::from(saga.version == *to && !dry_run);
-                    found.extend(self.select(saga).map(|key| (key, saga.version)));
+                for saga in page.sagas.iter().filter(|saga| from.is_none_or(|from| from == saga.version)) {
+                    let key = (saga.shadow, saga.key.id.clone());
+                    if let Some(version) = self.select(&key, saga) {
+                        found.entry(key).or_insert(version);
+                    }
                 }
                 next = page.next;
             }
         }
-        Ok((found, at_target))
+        Ok(found)
     }
 
-    /// The key of a listed saga, if the server is to be asked about it.
-    fn select(&mut self, saga: &SagaInfo) -> Option<Key> {
-        let key = (saga.shadow, saga.key.id.clone());
+    /// The version to expect of a listed saga, if the server is to be asked about it.
+    fn select(&mut self, key: &Key, saga: &SagaInfo) -> Option<u32> {
+        let Migrate { to, dry_run, .. } = *self.args;
         // A shadow has had no effect, so it has missed no undo.
-        if (saga.shadow && saga.is_finished()) || self.results.contains_key(&key) {
+        if (saga.shadow && saga.is_finished()) || self.results.contains_key(key) {
             return None;
         }
-        // It may have missed an undo before it moved.
-        if saga.version == self.args.to {
-            return self.args.dry_run.then_some(key);
+        // A dry run asks about it too: it may have missed an undo before it moved.
+        if saga.version == to && !dry_run {
+            self.at_target.insert(key.clone());
+            return None;
         }
-        if saga.version < self.args.to || self.args.filter.from.is_some() || saga.is_finished() {
-            return Some(key);
+        // Another migration has taken it away from the target.
+        if self.at_target.contains(key) {
+            return Some(to);
         }
-        self.results.insert(key, MigrationLine::newer(saga));
-        None
+        (!self.refuse_newer(key, saga.version, saga.phase)).then_some(saga.version)
+    }
+
+    /// Refuses a saga that would move back without `--from`, and returns whether it has.
+    fn refuse_newer(&mut self, key: &Key, version: u32, phase: Phase) -> bool {
+        let is_refused = version > self.args.to && self.args.from.is_none() && !phase.is_final();
+        if is_refused {
+            self.results.insert(key.clone(), MigrationLine::newer(&key.1, key.0, version, phase));
+        }
+        is_refused
     }
 
     async fn retry_leased(&mut self) -> Result<(), Error> {
@@ -195,6 +213,7 @@ impl<'a> Mover<'a> {
 
     fn record(&mut self, shadow: bool, mut result: SagaMigration) {
         let key = (shadow, result.id.clone());
+        self.at_target.remove(&key);
         if result.cause == Some(MigrationCause::Leased) {
             self.leased.insert(key.clone(), result.from_version);
         } else {
@@ -202,7 +221,7 @@ impl<'a> Mover<'a> {
         }
         if result.outcome == MigrationOutcome::Duplicate && self.args.dry_run && self.args.ids.is_empty() {
             if result.missed_undos.is_empty() && result.missed_undos_omitted == 0 {
-                self.at_target += usize::from(!result.phase.is_final());
+                self.at_target.extend((!result.phase.is_final()).then_some(key));
                 return;
             }
             if result.phase.is_final() {
