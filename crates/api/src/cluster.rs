@@ -10,6 +10,7 @@ use ticketrail_node::call::Freshness;
 use ticketrail_node::{ChangeError, ClusterView, Handle, MemberChange, MemberView, Program, Recovery};
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::cluster_service_server::ClusterService;
+use tokio::time::{Instant, sleep};
 use tonic::{Request, Response, Status};
 
 use crate::audit::{self, Asker, Caller, Deed};
@@ -23,6 +24,9 @@ use crate::stream::{self, Outgoing};
 /// How long a test node waits by default for a handler that makes no progress.
 const PATIENCE: Duration = Duration::from_secs(3);
 
+/// How long a node's view of the members may lag. Raft reports them in its metrics, which can come after the answer to a read.
+const MEMBERS_LAG: Duration = Duration::from_secs(2);
+
 /// The service. It is cheap to clone.
 #[derive(Clone)]
 pub struct ClusterApi {
@@ -34,6 +38,14 @@ impl ClusterApi {
     /// The service for the node behind `handle`.
     pub fn new(handle: Handle, streams: Streams) -> Self {
         Self { handle, streams }
+    }
+
+    /// Returns when the membership is stable, or after [`MEMBERS_LAG`].
+    async fn wait_for_stable_members(&self) {
+        let deadline = Instant::now() + MEMBERS_LAG;
+        while self.handle.cluster().changing && Instant::now() < deadline {
+            sleep(Duration::from_millis(10)).await;
+        }
     }
 
     async fn change(&self, caller: Caller, change: MemberChange) -> Result<u64, Status> {
@@ -165,6 +177,7 @@ impl ClusterService for ClusterApi {
             for added in self.handle.cluster().raft_groups.iter().skip(1).filter(|added| added.group.0 < group) {
                 catch_up(added.group).await?;
             }
+            self.wait_for_stable_members().await;
         }
         let ClusterView { members, changing, raft_groups, .. } = self.handle.cluster();
         let voters = members.iter().filter(|member| member.voter);
