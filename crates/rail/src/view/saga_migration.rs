@@ -3,16 +3,13 @@
 use std::collections::BTreeMap;
 
 use serde::{Serialize, Serializer};
-use ticketrail_client::saga::{MigrationCause, MigrationOutcome, MissedUndo, Phase, SagaMigration};
+use ticketrail_client::saga::{MigrationCause, MigrationOutcome, MissedUndo, SagaMigration};
 
 use super::saga_step::payload;
 use crate::output::{Card, Row};
 
 /// How many ids a table shows of a group of sagas.
 const EXAMPLES: usize = 3;
-
-/// The cause for a saga that was not sent to the server, because it would move back without being asked to.
-const NEWER_VERSION: &str = "newer_version";
 
 /// What a migration has done with one saga, or would do.
 #[derive(Debug, Serialize)]
@@ -61,26 +58,6 @@ impl MigrationLine {
             halted: result.halted,
             missed_undos,
             missed_undos_omitted: result.missed_undos_omitted,
-        }
-    }
-
-    /// A saga of a newer version than the target.
-    pub(crate) fn newer(id: &str, shadow: bool, version: u32, phase: Phase) -> Self {
-        Self {
-            id: id.to_owned(),
-            shadow,
-            outcome: MigrationOutcome::Refused,
-            from_version: version,
-            phase: Some(phase.as_str()),
-            cause: Some(NEWER_VERSION.to_owned()),
-            step: String::new(),
-            text: format!("its version is newer than the target; to move it back, add --from {version}"),
-            started_steps: Vec::new(),
-            started_undos: Vec::new(),
-            moved_steps: Vec::new(),
-            halted: false,
-            missed_undos: Vec::new(),
-            missed_undos_omitted: 0,
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use ticketrail_client::Client;
 use ticketrail_poll::{DEADLINE, poll};
@@ -196,6 +197,26 @@ fn a_dry_run_lists_missed_undos_whatever_version_their_sagas_have() {
         settle(&server, "release", "ack");
     }
     assert_eq!(missed([0, 0, 0, 2, 0]), json!([["moved", "mail"], ["newer", null]]));
+}
+
+#[test]
+fn a_dry_run_lists_the_missed_undos_of_a_saga_that_is_newer_than_the_target() {
+    let server = Server::start(&[]);
+    let steps =
+        |undo| format!("{{name: hold, queue: hold, undo: release}}, {{name: pay, queue: pay, undo: {undo}}}, {SHIP}");
+    apply(&server, &steps("refund"));
+    rail(&server, "saga start order keeps-version-1 {} --shadow").ends(0);
+    apply(&server, &steps("wrong"));
+    start(&server, "o-1");
+    settle(&server, "hold", "ack");
+    settle(&server, "pay", "ack");
+    rail(&server, "saga cancel order o-1 --reason asked").ends(0);
+    settle(&server, "wrong", "ack");
+    for selection in ["o-1", "--all"] {
+        let report = migrate(&server, &format!("{selection} --to 1 --dry-run -o json")).json();
+        assert_eq!(report["refusals"][0]["cause"], "newer_version");
+        assert_eq!(report["missed_undos"][0]["sent_to"], "wrong");
+    }
 }
 
 #[test]
@@ -461,4 +482,31 @@ fn a_running_migration_does_not_take_back_another() {
         first.ends(3);
         assert_eq!(version(&server, "o-1"), 3, "{selection:?}");
     }
+}
+
+#[test]
+fn a_second_look_leaves_a_saga_that_another_migration_has_brought_to_its_source() {
+    let server = Server::start(&[]);
+    let steps = |last| format!("{PAY}, {{name: {last}, queue: {last}}}");
+    apply(&server, &steps("pack"));
+    start(&server, "risky");
+    apply(&server, &steps("wrap"));
+    start(&server, "kept");
+    apply(&server, &steps("check"));
+    tokio::runtime::Runtime::new().expect("a runtime").block_on(async {
+        let client = Client::builder().address(&server.address).connect().expect("a client");
+        let starts = (0..600).map(|number| client.saga("order").start_bytes(format!("o-{number}"), "{}").into_future());
+        let started = tokio::time::timeout(Duration::from_secs(120), futures::future::try_join_all(starts)).await;
+        started.expect("in time").expect("started");
+    });
+    let mut rollback = Background::rail(&server, &["saga", "migrate", "order", "--from=3", "--to=2", "--reason=back"]);
+    poll(DEADLINE, || Ok((version(&server, "o-0") == 2).then_some(()))).expect("the rollback begins");
+    rollback.signal(Signal::SIGSTOP);
+    migrate(&server, "risky --to 3 --reason fraud").ends(0);
+    // On a slow machine, it may have reached its last saga, and looked again, before it was stopped.
+    let will_look_again = version(&server, "o-99") == 3;
+    rollback.signal(Signal::SIGCONT);
+    let status = poll(DEADLINE, || Ok(rollback.has_ended())).expect("the rollback ends");
+    assert!(status.code() == Some(3) || !will_look_again, "{}", rollback.said());
+    assert_eq!(version(&server, "risky"), 3);
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ticketrail_client::saga::{Migration, MigrationCause, MigrationOutcome, Phase, SagaInfo, SagaMigration};
+use ticketrail_client::saga::{Migration, MigrationCause, MigrationOutcome, SagaInfo, SagaMigration};
 use ticketrail_client::{Client, Error, Reason};
 use tokio::time::Instant;
 
@@ -15,12 +15,11 @@ use crate::view::saga_migration::{Heading, MigrationCard, MigrationLine};
 const LOOKS: usize = 10;
 /// The first and the longest pause before sagas with a leased message are tried again. Each attempt is a log entry.
 const RETRY_DELAYS: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+/// The cause for a saga that would move back without being asked to.
+const NEWER_VERSION: &str = "newer_version";
 
 /// Whether a saga is a shadow, and its id.
 type Key = (bool, String);
-
-/// Sagas to send, each with the version that it was seen to have. The server refuses one that has moved since.
-type Selection = BTreeMap<Key, u32>;
 
 pub(super) struct Mover<'a> {
     client: &'a Client,
@@ -28,7 +27,9 @@ pub(super) struct Mover<'a> {
     /// The last result for each saga.
     results: BTreeMap<Key, MigrationLine>,
     /// The sagas whose last result is `leased`.
-    leased: Selection,
+    leased: BTreeSet<Key>,
+    /// The version with which each saga was first seen, even if it was not selected then; 0: it was not found.
+    first_seen: BTreeMap<Key, u32>,
     /// The unfinished sagas that were seen to have the target version, and have no result.
     at_target: BTreeSet<Key>,
     /// Whether a dry run asks for outputs. It does until it is denied them.
@@ -44,7 +45,8 @@ impl<'a> Mover<'a> {
             client,
             args,
             results: BTreeMap::new(),
-            leased: Selection::new(),
+            leased: BTreeSet::new(),
+            first_seen: BTreeMap::new(),
             at_target: BTreeSet::new(),
             with_outputs: args.dry_run,
             has_more: false,
@@ -77,20 +79,14 @@ impl<'a> Mover<'a> {
 
     /// Asks for the versions first. That also refuses a malformed id before the batches ahead of it have moved.
     async fn send_named(&mut self) -> Result<(), Error> {
-        let Migrate { definition, to, from, ids, shadow, .. } = self.args;
+        let Migrate { definition, to, ids, shadow, .. } = self.args;
         // With this condition, the server answers for each saga as it is, and tries no move.
         let look = Migration::new(definition, *to).only_from(*to).dry_run();
         let look = if *shadow { look.shadow() } else { look };
-        let mut found = Selection::new();
         for saga in self.client.admin().migrate_sagas(&look, ids).await? {
-            let key = (*shadow, saga.id.clone());
-            if saga.outcome == MigrationOutcome::NotFound {
-                self.record(*shadow, saga);
-            } else if !self.refuse_newer(&key, saga.from_version, saga.phase) {
-                found.insert(key, from.unwrap_or(saga.from_version));
-            }
+            self.first_seen.entry((*shadow, saga.id)).or_insert(saga.from_version);
         }
-        self.send(found).await
+        self.send(self.first_seen.keys().cloned().collect()).await
     }
 
     /// Looks again after each round, since a saga may have come to match the filter meanwhile.
@@ -107,53 +103,61 @@ impl<'a> Mover<'a> {
     }
 
     /// The selected sagas that have no result yet.
-    async fn look(&mut self) -> Result<Selection, Error> {
-        let Migrate { definition, from, filter, dry_run, .. } = self.args;
-        let (mut found, mut listed) = (Selection::new(), 0);
+    async fn look(&mut self) -> Result<BTreeSet<Key>, Error> {
+        let Migrate { definition, filter, dry_run, .. } = self.args;
+        let (mut found, mut listed) = (BTreeSet::new(), 0);
         for list in filter.lists(&self.client.saga(definition), *dry_run) {
             let mut next = Some(String::new());
             while let Some(token) = next {
                 let page = list.clone().after(token).await?;
                 listed += page.sagas.len();
                 self.progress.count("listing", listed);
-                for saga in page.sagas.iter().filter(|saga| from.is_none_or(|from| from == saga.version)) {
-                    let key = (saga.shadow, saga.key.id.clone());
-                    if let Some(version) = self.select(&key, saga) {
-                        found.entry(key).or_insert(version);
-                    }
-                }
+                found.extend(page.sagas.iter().filter_map(|saga| self.select(saga)));
                 next = page.next;
             }
         }
         Ok(found)
     }
 
-    /// The version to expect of a listed saga, if the server is to be asked about it.
-    fn select(&mut self, key: &Key, saga: &SagaInfo) -> Option<u32> {
-        let Migrate { to, dry_run, .. } = *self.args;
+    /// The key of a listed saga, if the server is to be asked about it.
+    fn select(&mut self, saga: &SagaInfo) -> Option<Key> {
+        let key = (saga.shadow, saga.key.id.clone());
+        self.first_seen.entry(key.clone()).or_insert(saga.version);
+        let is_wanted = self.args.from.is_none_or(|from| from == saga.version);
         // A shadow has had no effect, so it has missed no undo.
-        if (saga.shadow && saga.is_finished()) || self.results.contains_key(key) {
+        if !is_wanted || (saga.shadow && saga.is_finished()) || self.results.contains_key(&key) {
             return None;
         }
         // A dry run asks about it too: it may have missed an undo before it moved.
-        if saga.version == to && !dry_run {
-            self.at_target.insert(key.clone());
+        if saga.version == self.args.to && !self.args.dry_run {
+            self.at_target.insert(key);
             return None;
         }
-        // Another migration has taken it away from the target.
-        if self.at_target.contains(key) {
-            return Some(to);
-        }
-        (!self.refuse_newer(key, saga.version, saga.phase)).then_some(saga.version)
+        Some(key)
     }
 
-    /// Refuses a saga that would move back without `--from`, and returns whether it has.
-    fn refuse_newer(&mut self, key: &Key, version: u32, phase: Phase) -> bool {
-        let is_refused = version > self.args.to && self.args.from.is_none() && !phase.is_final();
-        if is_refused {
-            self.results.insert(key.clone(), MigrationLine::newer(&key.1, key.0, version, phase));
-        }
-        is_refused
+    /// The version from which the server may move a saga: that with which it was first seen. For one that must stay, it is the target.
+    fn expected_version(&self, key: &Key) -> u32 {
+        let Migrate { to, from, .. } = *self.args;
+        let may_move = |seen: &u32| from.map_or((1..to).contains(seen), |from| from == *seen);
+        self.first_seen.get(key).copied().filter(may_move).unwrap_or(to)
+    }
+
+    /// Rewords an `other_version` refusal, since the server knows neither the options nor what was seen.
+    fn explain_version(&self, key: &Key, result: &mut SagaMigration) {
+        let version = result.from_version;
+        result.text = match self.args.from {
+            _ if self.first_seen.get(key) != Some(&version) => {
+                format!(
+                    "it has come to have version {version} during this migration; check which version it should have"
+                )
+            }
+            Some(from) => format!("it has version {version}, but --from is {from}"),
+            None => {
+                result.cause = Some(MigrationCause::Other(NEWER_VERSION.to_owned()));
+                format!("its version is newer than the target; to move it back, add --from {version}")
+            }
+        };
     }
 
     async fn retry_leased(&mut self) -> Result<(), Error> {
@@ -172,13 +176,13 @@ impl<'a> Mover<'a> {
     }
 
     /// Sends one batch at a time, which leaves the cluster room for its other work.
-    async fn send(&mut self, sagas: Selection) -> Result<(), Error> {
+    async fn send(&mut self, sagas: BTreeSet<Key>) -> Result<(), Error> {
         // One request each, so that an error hides no result.
         let (what, size) =
             if self.args.dry_run { ("checking", Migration::BATCH) } else { ("moving", Migration::MOVE_BATCH) };
         let mut groups: BTreeMap<(bool, u32), Vec<&str>> = BTreeMap::new();
-        for ((shadow, id), version) in &sagas {
-            groups.entry((*shadow, *version)).or_default().push(id);
+        for key in &sagas {
+            groups.entry((key.0, self.expected_version(key))).or_default().push(&key.1);
         }
         let mut done = 0;
         for ((shadow, version), ids) in groups {
@@ -214,8 +218,11 @@ impl<'a> Mover<'a> {
     fn record(&mut self, shadow: bool, mut result: SagaMigration) {
         let key = (shadow, result.id.clone());
         self.at_target.remove(&key);
+        if result.cause == Some(MigrationCause::OtherVersion) {
+            self.explain_version(&key, &mut result);
+        }
         if result.cause == Some(MigrationCause::Leased) {
-            self.leased.insert(key.clone(), result.from_version);
+            self.leased.insert(key.clone());
         } else {
             self.leased.remove(&key);
         }
