@@ -295,6 +295,7 @@ impl Deed {
                 allow_branch_changes,
                 shared_inbox,
                 from_version: _,
+                unmoved_since: _,
                 identity: _,
                 fences: _,
             }) => {

@@ -331,8 +331,9 @@ impl SagaService for SagaApi {
             let Answered::SagasMigrated(migrated) = answered else { return Err(mismatch().into()) };
             (Some(position), migrated)
         };
-        let (recently_restored, results) = (migrated.recently_restored, migration::results(ids, migrated));
-        Ok(Response::new(v1::MigrateSagaResponse { position, results, recently_restored }))
+        let (recently_restored, last_migration) = (migrated.recently_restored, migrated.last_migration);
+        let results = migration::results(ids, migrated);
+        Ok(Response::new(v1::MigrateSagaResponse { position, results, recently_restored, last_migration }))
     }
 
     async fn list_sagas(

@@ -46,9 +46,16 @@ impl Migration {
     }
 
     /// Moves only sagas of this version, and refuses the others as [`OtherVersion`](MigrationCause::OtherVersion); 0: any version.
-    /// Pass the version that a list has shown, so that you do not take back a concurrent migration.
     pub fn only_from(mut self, version: u32) -> Self {
         self.request.from_version = version;
+        self
+    }
+
+    /// Refuses the sagas that have moved since [`MigrationAnnounced::last_migration`] as
+    /// [`MovedMeanwhile`](MigrationCause::MovedMeanwhile). Announce a dry run before you select the sagas, and pass its number, so that you
+    /// do not take back a concurrent migration.
+    pub fn unmoved_since(mut self, last_migration: u64) -> Self {
+        self.request.unmoved_since = Some(last_migration);
         self
     }
 
@@ -130,6 +137,8 @@ pub struct MigrationAnnounced {
     /// Whether the cluster was restored or recovered in the last 7 days. Its sagas are then in earlier states, so a selection by state
     /// can miss those that the lost cluster had moved.
     pub recently_restored: bool,
+    /// Stands for all migrations so far: see [`Migration::unmoved_since`].
+    pub last_migration: u64,
 }
 
 impl Admin {
@@ -141,7 +150,10 @@ impl Admin {
     pub async fn announce_migration(&self, migration: &Migration) -> Result<MigrationAnnounced, Error> {
         self.client().require_format(MIGRATIONS_FORMAT, "a migration of sagas").await?;
         let response = migration.call(self.client(), &[]).await?;
-        Ok(MigrationAnnounced { recently_restored: response.recently_restored })
+        Ok(MigrationAnnounced {
+            recently_restored: response.recently_restored,
+            last_migration: response.last_migration,
+        })
     }
 
     /// Moves unfinished sagas to another version of their definition, and returns one result for each id, in order. A saga moves
@@ -327,12 +339,14 @@ pub enum MigrationCause {
     PastDeadline,
     /// The saga has another version than [`Migration::only_from`] names.
     OtherVersion,
+    /// Another migration has moved the saga: see [`Migration::unmoved_since`].
+    MovedMeanwhile,
     /// A cause that this version does not know, by name.
     Other(String),
 }
 
 impl MigrationCause {
-    const KNOWN: [Self; 17] = [
+    const KNOWN: [Self; 18] = [
         Self::StepRemoved,
         Self::KindChanged,
         Self::OrderChanged,
@@ -350,6 +364,7 @@ impl MigrationCause {
         Self::MayRepeat,
         Self::PastDeadline,
         Self::OtherVersion,
+        Self::MovedMeanwhile,
     ];
 
     /// The cause's name, such as `step_removed`.
@@ -372,6 +387,7 @@ impl MigrationCause {
             Self::MayRepeat => "may_repeat",
             Self::PastDeadline => "past_deadline",
             Self::OtherVersion => "other_version",
+            Self::MovedMeanwhile => "moved_meanwhile",
             Self::Other(name) => name,
         }
     }

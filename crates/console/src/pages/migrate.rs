@@ -90,11 +90,28 @@ struct Carried {
     to: u32,
     /// When it was stored. A definition that is deleted and stored again counts from 1 again.
     stored_at: SystemTime,
+    /// The last migration before the first page. A saga that has moved since then stays.
+    last_migration: u64,
     /// What the person has confirmed. `None`: the walk is a dry run.
     confirmed: Option<Seen>,
     /// The refusals that the person has overruled.
     allowed: Vec<Risk>,
     walk: Walk,
+}
+
+impl Carried {
+    /// That of a new dry run.
+    async fn first(look: &Look, definition: &str, scope: &Scope, target: &DefinitionInfo) -> Result<Self, Problem> {
+        let (to, stored_at) = (target.version, target.created_at);
+        let announced = look.client.admin().announce_migration(&Migration::new(definition, to).dry_run()).await?;
+        if announced.recently_restored && matches!(scope, Scope::Stuck(_)) {
+            let text = "expected one saga or all: the cluster was restored or recovered in the last 7 days, so a group of stuck sagas \
+                        can miss some that the lost cluster had moved";
+            return Err(Problem::Asked(text.to_owned()));
+        }
+        let last_migration = announced.last_migration;
+        Ok(Self { to, stored_at, last_migration, confirmed: None, allowed: Vec::new(), walk: Walk::default() })
+    }
 }
 
 /// A migration, as far as it has come.
@@ -129,17 +146,10 @@ impl Migrating {
                 }
             },
         };
-        let (to, stored_at) = (target.version, target.created_at);
-        if carried.is_none()
-            && matches!(scope, Scope::Stuck(_))
-            && admin.announce_migration(&Migration::new(&asked.definition, to).dry_run()).await?.recently_restored
-        {
-            let text = "expected one saga or all: the cluster was restored or recovered in the last 7 days, so a group of stuck sagas \
-                        can miss some that the lost cluster had moved";
-            return Err(Problem::Asked(text.to_owned()));
-        }
-        let carried =
-            carried.unwrap_or(Carried { to, stored_at, confirmed: None, allowed: Vec::new(), walk: Walk::default() });
+        let carried = match carried {
+            Some(carried) => carried,
+            None => Carried::first(look, &asked.definition, &scope, &target).await?,
+        };
         Ok(Self { look: look.clone(), definition: asked.definition, scope, target, carried })
     }
 
@@ -357,9 +367,10 @@ async fn advance(look: &Look, uri: &Uri, said: Option<Said>) -> Result<(StatusCo
         return Ok((StatusCode::CONFLICT, too_old()));
     }
     let (mut migrating, said) = (Migrating::read(look, uri, carried).await?, said.unwrap_or_default());
-    let Migrating { definition, scope, carried: Carried { to, confirmed, allowed, walk, .. }, .. } = &mut migrating;
-    let (to, confirmed, allowed) = (*to, confirmed.as_ref(), allowed.as_slice());
-    let task = walk::Task { look, definition, scope, to, confirmed, allowed, reason: &said.reason };
+    let Migrating { definition, scope, carried: Carried { to, last_migration, confirmed, allowed, walk, .. }, .. } =
+        &mut migrating;
+    let (to, last_migration, confirmed, allowed) = (*to, *last_migration, confirmed.as_ref(), allowed.as_slice());
+    let task = walk::Task { look, definition, scope, to, last_migration, confirmed, allowed, reason: &said.reason };
     if task.confirmed.is_none() {
         let problem = walk.advance(&task, said.stop()).await.err().map(Problem::from);
         let status = problem.as_ref().map_or(StatusCode::OK, Problem::status);

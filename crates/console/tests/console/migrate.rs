@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use futures::StreamExt as _;
 use ticketrail_browser::Browser;
-use ticketrail_client::saga::{Phase, Step};
+use ticketrail_client::saga::{Migration, Phase, Step};
 use ticketrail_poll::until_async;
 
 use crate::choice::fields;
@@ -143,6 +143,17 @@ async fn the_target_is_the_version_of_the_question_and_no_saga_moves_back() {
     orders.start("o-3", "x").await.expect("started");
     says(&site.post(ALL, &form, ORIGIN).await.1, &["1 saga did not move", "newer</span>"]);
     assert_eq!([version(&site, "o-1").await, version(&site, "o-3").await], [2, 3]);
+}
+
+#[tokio::test]
+async fn a_saga_that_was_moved_back_after_the_dry_run_stays() {
+    let site = forgetful(["o-1"]).await;
+    store(&site, pay(), "confirm").await;
+    site.client.saga("order").start("o-2", "x").await.expect("started");
+    let form = filled(&site.get(ALL).await.1);
+    site.client.admin().migrate_sagas(&Migration::new("order", 1), ["o-2"]).await.expect("moved back");
+    says(&site.post(ALL, &form, ORIGIN).await.1, &["1 saga did not move", "moved_meanwhile</span>"]);
+    assert_eq!([version(&site, "o-1").await, version(&site, "o-2").await], [2, 1]);
 }
 
 #[tokio::test]

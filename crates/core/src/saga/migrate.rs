@@ -92,6 +92,9 @@ pub struct MigrateSaga {
     /// Only sagas of this version move; 0: of any.
     #[prost(uint32, tag = "11")]
     pub from_version: u32,
+    /// Only sagas move that no migration has moved since an answer had this `last_migration`.
+    #[prost(uint64, optional, tag = "12")]
+    pub unmoved_since: Option<u64>,
 }
 
 /// Carries out a `MigrateSaga`.
@@ -122,7 +125,9 @@ fn batch(txn: &mut Txn<'_>, command: &MigrateSaga, mode: Mode) -> Result<SagasMi
         Mode::DryRun { .. } => missed::undos(txn, saga, &target, with_payloads),
     };
     let recently_restored = lost_versions::is_recently_restored(txn);
-    let (mut migrated, mut bytes) = (SagasMigrated { results: Vec::new(), recently_restored }, 0usize);
+    let mut migrated =
+        SagasMigrated { results: Vec::new(), recently_restored, last_migration: txn.header.last_migration };
+    let mut bytes = 0usize;
     for key in &keys {
         if !migrated.results.is_empty() && (txn.has_used(share) || bytes > limits::MIGRATION_ANSWER_BYTES) {
             break;
@@ -248,7 +253,7 @@ struct Move {
 impl Move {
     /// Looks at a saga, and changes nothing.
     fn checked(txn: &mut Txn<'_>, saga: &mut Instance, target: &Plan, command: &MigrateSaga) -> Result<Self, Stop> {
-        check::version(saga, command.from_version)?;
+        check::conditions(saga, command)?;
         let versions = Versions::between(saga.plan(), target.clone());
         let progress = Progress::of(txn, saga)?;
         let changes = if progress.may_have_lost_work || progress.is_recovered {
@@ -290,6 +295,7 @@ impl Move {
         saga.withdraw_checks(txn)?;
         follow::close_halted(txn, &mut saga, &progress)?;
         record::update(&mut saga, &versions, &progress, &branches, workers);
+        saga.record.note_move(txn.at.index);
         clocks::keep_windows(&mut saga, &versions)?;
         let has_thawed = clocks::thaw(txn, &mut saga, &versions)?;
         definitions::move_saga(txn, &saga.record, command.version)?;

@@ -27,6 +27,7 @@ pub(crate) fn command(wire: v1::MigrateSagaRequest, identity: String) -> Result<
         allow_branch_changes,
         shared_inbox,
         from_version,
+        unmoved_since,
         fences,
     } = wire;
     let saga = SagaName { namespace: field::namespace(namespace)?, name: field::queue_name("definition", definition)? };
@@ -60,6 +61,7 @@ pub(crate) fn command(wire: v1::MigrateSagaRequest, identity: String) -> Result<
         allow_branch_changes,
         shared_inbox,
         from_version,
+        unmoved_since,
         fences,
     })
 }

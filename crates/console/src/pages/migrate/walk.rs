@@ -42,6 +42,8 @@ pub(super) struct Task<'a> {
     pub(super) definition: &'a str,
     pub(super) scope: &'a Scope,
     pub(super) to: u32,
+    /// A saga that has moved since this migration stays.
+    pub(super) last_migration: u64,
     /// `None`: it is a dry run.
     pub(super) confirmed: Option<&'a Seen>,
     pub(super) allowed: &'a [Risk],
@@ -142,7 +144,7 @@ impl Task<'_> {
     async fn send(&self, batch: &[SagaInfo], tally: &mut Tally) -> Result<(), Error> {
         let Some(&SagaInfo { shadow: is_shadow, version, .. }) = batch.first() else { return Ok(()) };
         let ids = Vec::from_iter(batch.iter().map(|saga| saga.key.id.clone()));
-        let migration = Migration::new(self.definition, self.to).only_from(version);
+        let migration = Migration::new(self.definition, self.to).only_from(version).unmoved_since(self.last_migration);
         let migration = if is_shadow { migration.shadow() } else { migration };
         let migration = self.allowed.iter().fold(migration, |migration, risk| risk.allow(migration));
         let (client, migration) = match self.confirmed {

@@ -1,11 +1,11 @@
 //! Whether the target could have brought the steps that have begun to where they are.
 
-use super::Versions;
 use super::progress::Progress;
 use super::result::MigrationCause::{
     EventsUnbound, KindChanged, ListChanged, NowRequired, OrderChanged, PivotMoved, Restored, StepRemoved, UndoRemoved,
 };
 use super::result::{MigrationCause, Stop};
+use super::{MigrateSaga, Versions};
 use crate::query::SagaPhase;
 use crate::refs::QueueRef;
 use crate::saga::definition::{SagaDefinition, SagaStep};
@@ -20,15 +20,21 @@ use crate::state::Txn;
 /// A change that a step does not survive: its cause, the step, and what the target does with it.
 type Conflict<'a> = (MigrationCause, &'a str, &'static str);
 
-/// Checks that the saga has the version that the caller has seen, if it names one.
-pub(super) fn version(saga: &Instance, expected: u32) -> Result<(), Stop> {
-    let version = saga.record.version;
-    if expected == 0 || expected == version {
-        return Ok(());
+/// Checks the conditions with which a caller makes sure that the saga is still as it has seen it.
+pub(super) fn conditions(saga: &Instance, command: &MigrateSaga) -> Result<(), Stop> {
+    let (version, expected) = (saga.record.version, command.from_version);
+    if command.unmoved_since.is_some_and(|index| saga.record.moved_index() > index) {
+        let text = format!(
+            "another migration has meanwhile moved it to version {version}; check which version it should have"
+        );
+        return Err(MigrationCause::MovedMeanwhile.at("", text));
     }
-    let advice = "another migration may have moved it, so check which version it should have";
-    Err(MigrationCause::OtherVersion
-        .at("", format!("expected version {expected}, but it has version {version}; {advice}")))
+    if expected != 0 && expected != version {
+        return Err(
+            MigrationCause::OtherVersion.at("", format!("expected version {expected}, but it has version {version}"))
+        );
+    }
+    Ok(())
 }
 
 /// Checks each step that has begun, or that an earlier cluster may have carried out.

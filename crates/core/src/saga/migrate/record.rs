@@ -57,6 +57,9 @@ pub(crate) struct MigrationRecord {
     /// The queues of events of the versions that it has left.
     #[prost(string, repeated, tag = "12")]
     former_event_queues: Vec<String>,
+    /// The index of the entry that last moved it.
+    #[prost(uint64, tag = "13")]
+    moved_index: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -101,6 +104,7 @@ impl MigrationRecord {
             changed_past,
             workers,
             former_event_queues,
+            moved_index,
         } = self;
         let wanted = wanted.into_iter().filter_map(|WantedStep { step, item }| numbers.at(At { step, item }));
         let former_undos =
@@ -118,6 +122,7 @@ impl MigrationRecord {
             changed_past,
             workers: workers.map(|workers| workers.renumbered(numbers)),
             former_event_queues,
+            moved_index,
         }
     }
 
@@ -147,6 +152,15 @@ impl SagaRecord {
     /// The queues of events of the versions that it has left. They keep feeding it.
     pub(crate) fn former_event_queues(&self) -> &[String] {
         self.migration.as_ref().map_or(&[], |migration| &migration.former_event_queues)
+    }
+
+    /// The index of the entry that last moved it; 0: none has.
+    pub(super) fn moved_index(&self) -> u64 {
+        self.migration.as_ref().map_or(0, |migration| migration.moved_index)
+    }
+
+    pub(super) fn note_move(&mut self, index: u64) {
+        self.migration.iter_mut().for_each(|migration| migration.moved_index = index);
     }
 
     pub(super) fn workers(&self) -> Option<&Workers> {

@@ -14,6 +14,9 @@ pub struct SagasMigrated {
     /// Whether the work that a restore has lost may still be [resent](crate::limits::RESEND_MS).
     #[prost(bool, tag = "2")]
     pub recently_restored: bool,
+    /// The index of the last entry that had moved a saga before this request; 0: none had.
+    #[prost(uint64, tag = "3")]
+    pub last_migration: u64,
 }
 
 impl SagasMigrated {
@@ -149,6 +152,8 @@ pub enum MigrationCause {
     MayRepeat = 16,
     /// The saga has another version than the request expects.
     OtherVersion = 17,
+    /// Another migration has moved the saga since the caller began.
+    MovedMeanwhile = 18,
 }
 
 impl MigrationCause {
@@ -172,6 +177,7 @@ impl MigrationCause {
             Self::MayRepeat => "may_repeat",
             Self::PastDeadline => "past_deadline",
             Self::OtherVersion => "other_version",
+            Self::MovedMeanwhile => "moved_meanwhile",
         }
     }
 

@@ -69,8 +69,9 @@ fn version(text: &str) -> Result<u32, String> {
 
 pub(super) async fn run(client: &Client, args: Migrate, format: Format) -> Result<Exit, Failure> {
     args.check(client).await?;
-    args.allow_for_restore(client).await?;
-    let mut mover = Mover::new(client, &args);
+    let announced = client.admin().announce_migration(&Migration::new(&args.definition, args.to).dry_run()).await?;
+    args.allow_for_restore(client, announced.recently_restored).await?;
+    let mut mover = Mover::new(client, &args, announced.last_migration);
     let ended = mover.run().await;
     let card = mover.into_card(ended.is_ok());
     if let Err(error) = ended {
@@ -124,10 +125,10 @@ impl Migrate {
     }
 
     /// This may repeat a migration that a restore has lost, whose sagas are now in earlier states or have yet to start.
-    async fn allow_for_restore(&self, client: &Client) -> Result<(), Failure> {
+    async fn allow_for_restore(&self, client: &Client, recently_restored: bool) -> Result<(), Failure> {
         let (admin, migration) = (client.admin(), Migration::new(&self.definition, self.to));
         let can_miss = self.filter.reads_state() && !self.filter.is_for_ended();
-        if can_miss && admin.announce_migration(&migration.clone().dry_run()).await?.recently_restored {
+        if can_miss && recently_restored {
             return Err(Failure::new(
                 Exit::Conflict,
                 "expected --all, --from or ids: the cluster was restored or recovered in the last 7 days, so a filter can miss sagas that \

@@ -39,6 +39,27 @@ fn only_a_saga_of_the_expected_version_moves() -> Done {
 }
 
 #[test]
+fn a_saga_that_has_moved_since_the_caller_began_stays_even_if_it_has_its_old_version_again() -> Done {
+    let mut world = started(vec![pay()], ORDER)?;
+    start_other(&mut world, key("o-2"))?;
+    let version = world.store(definition(vec![pay(), plain("pack")]))?;
+    let last_migration = |world: &mut World| match world.play(Command::MigrateSaga(request(version, &[])))? {
+        Ok(Answered::SagasMigrated(migrated)) => Ok(migrated.last_migration),
+        other => Err(format!("expected the results of a migration, but got {other:?}")),
+    };
+    let before = last_migration(&mut world)?;
+    for target in [version, 1] {
+        assert_eq!(results(&mut world, &request(target, &["o-1"]))?[0].outcome(), Migrated);
+    }
+    let command = MigrateSaga { unmoved_since: Some(before), ..request(version, &["o-1", "o-2"]) };
+    let said = Vec::from_iter(results(&mut world, &command)?.iter().map(|one| (one.outcome(), one.cause)));
+    assert_eq!(said, [(Refused, Some(MigrationCause::MovedMeanwhile.into())), (Migrated, None)]);
+    let command = MigrateSaga { unmoved_since: Some(last_migration(&mut world)?), ..command };
+    assert_eq!(results(&mut world, &command)?[0].outcome(), Migrated);
+    Ok(())
+}
+
+#[test]
 fn a_saga_that_is_named_twice_moves_once() -> Done {
     let mut world = World { is_modelled: false, ..started(vec![pay()], ORDER)? };
     let version = world.store(definition(vec![pay(), behind(&[], plain("fraud"))]))?;

@@ -28,8 +28,10 @@ pub(super) struct Mover<'a> {
     results: BTreeMap<Key, MigrationLine>,
     /// The sagas whose last result is `leased`.
     leased: BTreeSet<Key>,
-    /// The version with which each saga was first seen, even if it was not selected then; 0: it was not found.
-    first_seen: BTreeMap<Key, u32>,
+    /// The last migration before this one began. A saga that has moved since then stays.
+    last_migration: u64,
+    /// The version with which each saga was selected; 0: it was not found.
+    versions: BTreeMap<Key, u32>,
     /// The unfinished sagas that were seen to have the target version, and have no result.
     at_target: BTreeSet<Key>,
     /// Whether a dry run asks for outputs. It does until it is denied them.
@@ -40,13 +42,14 @@ pub(super) struct Mover<'a> {
 }
 
 impl<'a> Mover<'a> {
-    pub(super) fn new(client: &'a Client, args: &'a Migrate) -> Self {
+    pub(super) fn new(client: &'a Client, args: &'a Migrate, last_migration: u64) -> Self {
         Self {
             client,
             args,
             results: BTreeMap::new(),
             leased: BTreeSet::new(),
-            first_seen: BTreeMap::new(),
+            last_migration,
+            versions: BTreeMap::new(),
             at_target: BTreeSet::new(),
             with_outputs: args.dry_run,
             has_more: false,
@@ -84,16 +87,16 @@ impl<'a> Mover<'a> {
         let look = Migration::new(definition, *to).only_from(*to).dry_run();
         let look = if *shadow { look.shadow() } else { look };
         for saga in self.client.admin().migrate_sagas(&look, ids).await? {
-            self.first_seen.entry((*shadow, saga.id)).or_insert(saga.from_version);
+            self.versions.insert((*shadow, saga.id), saga.from_version);
         }
-        self.send(self.first_seen.keys().cloned().collect()).await
+        self.send(self.versions.keys().cloned().collect()).await
     }
 
     /// Looks again after each round, since a saga may have come to match the filter meanwhile.
     async fn send_selected(&mut self) -> Result<(), Error> {
         for _ in 0..LOOKS {
             let found = self.look().await?;
-            self.has_more = !found.is_empty() && !self.args.dry_run;
+            self.has_more = !self.args.dry_run && found.iter().any(|key| self.expected_version(key) != self.args.to);
             self.send(found).await?;
             if !self.has_more {
                 break;
@@ -122,7 +125,6 @@ impl<'a> Mover<'a> {
     /// The key of a listed saga, if the server is to be asked about it.
     fn select(&mut self, saga: &SagaInfo) -> Option<Key> {
         let key = (saga.shadow, saga.key.id.clone());
-        self.first_seen.entry(key.clone()).or_insert(saga.version);
         let is_wanted = self.args.from.is_none_or(|from| from == saga.version);
         // A shadow has had no effect, so it has missed no undo.
         if !is_wanted || (saga.shadow && saga.is_finished()) || self.results.contains_key(&key) {
@@ -133,31 +135,26 @@ impl<'a> Mover<'a> {
             self.at_target.insert(key);
             return None;
         }
+        self.versions.insert(key.clone(), saga.version);
         Some(key)
     }
 
-    /// The version from which the server may move a saga: that with which it was first seen. For one that must stay, it is the target.
+    /// The version from which the server may move a saga: that with which it was selected. For one that must stay, it is the target.
     fn expected_version(&self, key: &Key) -> u32 {
         let Migrate { to, from, .. } = *self.args;
         let may_move = |seen: &u32| from.map_or((1..to).contains(seen), |from| from == *seen);
-        self.first_seen.get(key).copied().filter(may_move).unwrap_or(to)
+        self.versions.get(key).copied().filter(may_move).unwrap_or(to)
     }
 
-    /// Rewords an `other_version` refusal, since the server knows neither the options nor what was seen.
-    fn explain_version(&self, key: &Key, result: &mut SagaMigration) {
+    /// Rewords an `other_version` refusal in terms of the options.
+    fn explain_version(&self, result: &mut SagaMigration) {
         let version = result.from_version;
-        result.text = match self.args.from {
-            _ if self.first_seen.get(key) != Some(&version) => {
-                format!(
-                    "it has come to have version {version} during this migration; check which version it should have"
-                )
-            }
-            Some(from) => format!("it has version {version}, but --from is {from}"),
-            None => {
-                result.cause = Some(MigrationCause::Other(NEWER_VERSION.to_owned()));
-                format!("its version is newer than the target; to move it back, add --from {version}")
-            }
-        };
+        if let Some(from) = self.args.from {
+            result.text = format!("it has version {version}, but --from is {from}");
+        } else if version > self.args.to {
+            result.cause = Some(MigrationCause::Other(NEWER_VERSION.to_owned()));
+            result.text = format!("its version is newer than the target; to move it back, add --from {version}");
+        }
     }
 
     async fn retry_leased(&mut self) -> Result<(), Error> {
@@ -177,15 +174,15 @@ impl<'a> Mover<'a> {
 
     /// Sends one batch at a time, which leaves the cluster room for its other work.
     async fn send(&mut self, sagas: BTreeSet<Key>) -> Result<(), Error> {
-        // One request each, so that an error hides no result.
-        let (what, size) =
-            if self.args.dry_run { ("checking", Migration::BATCH) } else { ("moving", Migration::MOVE_BATCH) };
+        let what = if self.args.dry_run { "checking" } else { "moving" };
         let mut groups: BTreeMap<(bool, u32), Vec<&str>> = BTreeMap::new();
         for key in &sagas {
             groups.entry((key.0, self.expected_version(key))).or_default().push(&key.1);
         }
         let mut done = 0;
         for ((shadow, version), ids) in groups {
+            // One request each, so that an error hides no result.
+            let size = if self.only_reads(version) { Migration::BATCH } else { Migration::MOVE_BATCH };
             for batch in ids.chunks(size) {
                 self.progress.bar(what, done, sagas.len());
                 for result in self.send_batch(shadow, version, batch).await? {
@@ -197,14 +194,22 @@ impl<'a> Mover<'a> {
         Ok(())
     }
 
+    /// Whether the request for sagas that are expected to have this version is a dry run. Those that must stay need no log entry.
+    fn only_reads(&self, version: u32) -> bool {
+        self.args.dry_run || version == self.args.to
+    }
+
     async fn send_batch(&mut self, shadow: bool, from: u32, ids: &[&str]) -> Result<Vec<SagaMigration>, Error> {
-        let Migrate { definition, to, dry_run, reason, .. } = self.args;
-        let migration = Migration::new(definition, *to).only_from(from).reason(reason.as_deref().unwrap_or_default());
+        let Migrate { definition, to, reason, .. } = self.args;
+        let migration = Migration::new(definition, *to)
+            .only_from(from)
+            .unmoved_since(self.last_migration)
+            .reason(reason.as_deref().unwrap_or_default());
         let migration = if shadow { migration.shadow() } else { migration };
         let migration = if self.args.allow_repeats { migration.allow_repeats() } else { migration };
         let migration = if self.args.shared_inbox { migration.shared_inbox() } else { migration };
         let migration = if self.args.allow_branch_changes { migration.allow_branch_changes() } else { migration };
-        let migration = if *dry_run { migration.dry_run() } else { migration };
+        let migration = if self.only_reads(from) { migration.dry_run() } else { migration };
         let admin = self.client.admin();
         if self.with_outputs {
             match admin.migrate_sagas(&migration.clone().with_payloads(), ids.iter().copied()).await {
@@ -218,8 +223,12 @@ impl<'a> Mover<'a> {
     fn record(&mut self, shadow: bool, mut result: SagaMigration) {
         let key = (shadow, result.id.clone());
         self.at_target.remove(&key);
+        // Only a dry run reports the missed undos of sagas that stay.
+        if !self.args.dry_run && result.outcome != MigrationOutcome::Migrated {
+            (result.missed_undos, result.missed_undos_omitted) = (Vec::new(), 0);
+        }
         if result.cause == Some(MigrationCause::OtherVersion) {
-            self.explain_version(&key, &mut result);
+            self.explain_version(&mut result);
         }
         if result.cause == Some(MigrationCause::Leased) {
             self.leased.insert(key.clone());
