@@ -10,7 +10,7 @@ use ticketrail_node::call::Freshness;
 use ticketrail_node::{ChangeError, ClusterView, Handle, MemberChange, MemberView, Program, Recovery};
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::cluster_service_server::ClusterService;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 
 use crate::audit::{self, Asker, Caller, Deed};
@@ -42,10 +42,12 @@ impl ClusterApi {
 
     /// Returns when the membership is stable, or after [`MEMBERS_LAG`].
     async fn wait_for_stable_members(&self) {
-        let deadline = Instant::now() + MEMBERS_LAG;
-        while self.handle.cluster().changing && Instant::now() < deadline {
-            sleep(Duration::from_millis(10)).await;
-        }
+        let stable = async {
+            while self.handle.cluster().changing {
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let _ = tokio::time::timeout(MEMBERS_LAG, stable).await;
     }
 
     async fn change(&self, caller: Caller, change: MemberChange) -> Result<u64, Status> {
