@@ -68,6 +68,7 @@ pub(crate) const ALL: &[Case] = &[
     case("handler-exits", health::handler_exits),
     case("certificates-renewed", credentials::certificates),
     case("unavailable-or-unknown", errors::unavailable_or_unknown),
+    case("silent-handshake", errors::silent_handshake),
     case("lost-writes", losses::writes),
     case("shared-deadlines", sharing::deadlines),
     case("shared-refusals", sharing::refusals),

@@ -126,6 +126,7 @@ struct Shared {
     calls_to: Mutex<BTreeMap<String, u32>>,
     is_open: watch::Sender<bool>,
     holds_writes: watch::Sender<bool>,
+    holds_handshakes: watch::Sender<bool>,
     hints: Mutex<Hints>,
     /// The node that all ports lead to, instead of their own.
     diverted: watch::Sender<Option<String>>,
@@ -184,6 +185,7 @@ impl Proxy {
             calls_to: Mutex::default(),
             is_open: watch::Sender::new(true),
             holds_writes: watch::Sender::new(false),
+            holds_handshakes: watch::Sender::new(false),
             hints: Mutex::new(hints),
             diverted: watch::Sender::new(None),
             shown_id: Mutex::default(),
@@ -254,6 +256,11 @@ impl Proxy {
         self.shared.holds_writes.send_replace(holds);
     }
 
+    /// While it holds them, new connections are accepted, and then stay silent.
+    pub(crate) fn hold_handshakes(&self, holds: bool) {
+        self.shared.holds_handshakes.send_replace(holds);
+    }
+
     /// While it is not open, it closes all connections, and new ones before their handshake.
     pub(crate) fn set_open(&self, is_open: bool) {
         self.shared.is_open.send_replace(is_open);
@@ -285,6 +292,7 @@ async fn listen(listener: TcpListener, nodes: Vec<String>, shared: Arc<Shared>) 
 
 /// Passes the calls of one connection on, until either side ends it, or it is cut.
 async fn relay(client: TcpStream, nodes: &[String], shared: Arc<Shared>) -> anyhow::Result<()> {
+    shared.holds_handshakes.subscribe().wait_for(|holds| !holds).await?;
     // The node comes first, so that a dead one looks like one: no handshake, and nothing sent.
     let (node, upstream) = connect_to_any(nodes).await?;
     upstream.set_nodelay(true)?;

@@ -15,6 +15,7 @@ use tonic::{Code, Request, Status};
 
 use crate::channel::Channel;
 use crate::client::{Changing, Inner};
+use crate::departure::Departure;
 use crate::error::{Error, Reason, Refusal};
 use crate::method::{self, AnyAnswer, AnyRequest, MESSAGE_BYTES, Sender, Sending};
 use crate::retry::{self, Attempts, Ended, Next, Stop};
@@ -187,8 +188,8 @@ impl Inner {
         crate::trace::add_to_call(request.metadata_mut());
         let lane = (!wait.is_zero()).then(|| self.lanes.enter());
         let routes = lane.as_ref().map_or(self.routes(), |(routes, _)| routes);
-        let (route, sent_at) = (routes.route(), retry::now());
-        let attempt = routes.attend(&route, wait, send(route.channel.clone(), request));
+        let (route, sent_at, departure) = (routes.route(), retry::now(), Departure::default());
+        let attempt = routes.attend(&route, wait, send(route.channel.for_attempt(&departure), request));
         // The transport's timeout ends with the headers of the answer, and the rest may never come.
         let attempt = tokio::time::timeout(timeout.saturating_add(TRANSPORT_FIRST), attempt).await;
         let now = retry::now();
@@ -202,6 +203,7 @@ impl Inner {
                 Ended::Refused(refusal) if self.is_for_worker && refusal.reason == Reason::None => Ended::Unknown(
                     format!("a proxy seems to have answered, with {:?}: {}", refusal.code, status.message()),
                 ),
+                Ended::Unknown(why) if departure.withdraw() => Ended::NotSent(why),
                 ended @ (Ended::NotSent(_) | Ended::Unknown(_) | Ended::Refused(_)) => ended,
             }),
         }

@@ -10,6 +10,7 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::transport::{self, Certificate, ClientTlsConfig, Endpoint, Identity};
 
+use crate::departure::Departure;
 use crate::dial::Dialer;
 use crate::error::{Error, HTTP_413};
 use crate::renewable::Renewable;
@@ -110,7 +111,7 @@ impl Security {
 
     /// The same over the user's own channel.
     pub(crate) fn over(&self, inner: transport::Channel) -> Channel {
-        Channel { inner, token: self.token.clone(), cluster: None }
+        Channel { inner, token: self.token.clone(), cluster: None, departure: None }
     }
 }
 
@@ -145,12 +146,18 @@ pub(crate) struct Channel {
     inner: transport::Channel,
     pub(crate) token: Option<Token>,
     cluster: Option<http::HeaderValue>,
+    departure: Option<Departure>,
 }
 
 impl Channel {
     /// Adds the id of `cluster` to each call, so that any other cluster refuses it.
     pub(crate) fn meant_for(self, cluster: http::HeaderValue) -> Self {
         Self { cluster: Some(cluster), ..self }
+    }
+
+    /// The channel for one attempt, whose request `departure` can withdraw.
+    pub(crate) fn for_attempt(&self, departure: &Departure) -> Self {
+        Self { departure: Some(departure.clone()), ..self.clone() }
     }
 }
 
@@ -171,6 +178,9 @@ impl Service<http::Request<Body>> for Channel {
         let keeps_leases = KEEPING_LEASES.contains(&request.uri().path());
         if let Some(id) = &self.cluster {
             request.headers_mut().insert(metadata::CLUSTER, id.clone());
+        }
+        if let Some(departure) = self.departure.clone() {
+            request = request.map(|body| departure.guard(body));
         }
         let calling = self.inner.call(request);
         Box::pin(async move {

@@ -58,6 +58,7 @@ pub mod command_line;
 mod commit;
 mod consumer;
 mod dead_letter;
+mod departure;
 mod dependency;
 mod deprecated;
 mod dial;

@@ -26,6 +26,23 @@ pub(super) fn unavailable_or_unknown(stage: &Stage<'_>) -> anyhow::Result<()> {
     same("messages after all those attempts", judge.stats("orders")?.enqueued, 1)
 }
 
+pub(super) fn silent_handshake(stage: &Stage<'_>) -> anyhow::Result<()> {
+    let (judge, proxy) = (&stage.judge, &stage.proxy);
+    judge.queues(&["orders"])?;
+    let driver = stage.driver_with(json!({"timeout_ms": 2_000}))?;
+    until("a connection", || driver.ask(send("other", "first")))?;
+    proxy.set_open(false);
+    // The client notices that its connection is gone.
+    driver.fails(send("other", "lost"))?;
+    proxy.hold_handshakes(true);
+    proxy.set_open(true);
+    same("a send that runs out of time while it connects", driver.fails(send("orders", "a"))?, ["unavailable", ""])?;
+
+    proxy.hold_handshakes(false);
+    until("a connection", || driver.ask(send("other", "last")))?;
+    same("messages of that send", judge.stats("orders")?.enqueued, 0)
+}
+
 pub(super) fn full_queue(stage: &Stage<'_>) -> anyhow::Result<()> {
     let (judge, proxy) = (&stage.judge, &stage.proxy);
     judge.queue("orders", QueueSettings { max_depth: Some(1), ..Default::default() })?;
