@@ -86,6 +86,8 @@ struct Said {
 /// What one page hands to the next request.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 struct Carried {
+    /// A restore or a recovery makes a new cluster, which may lack what the earlier pages have seen or moved.
+    cluster_id: String,
     /// The target version, which the first page has fixed.
     to: u32,
     /// When it was stored. A definition that is deleted and stored again counts from 1 again.
@@ -101,7 +103,13 @@ struct Carried {
 
 impl Carried {
     /// That of a new dry run.
-    async fn first(look: &Look, definition: &str, scope: &Scope, target: &DefinitionInfo) -> Result<Self, Problem> {
+    async fn first(
+        look: &Look,
+        cluster_id: String,
+        scope: &Scope,
+        target: &DefinitionInfo,
+        definition: &str,
+    ) -> Result<Self, Problem> {
         let (to, stored_at) = (target.version, target.created_at);
         let announced = look.client.admin().announce_migration(&Migration::new(definition, to).dry_run()).await?;
         if announced.recently_restored && matches!(scope, Scope::Stuck(_)) {
@@ -110,7 +118,15 @@ impl Carried {
             return Err(Problem::Asked(text.to_owned()));
         }
         let last_migration = announced.last_migration;
-        Ok(Self { to, stored_at, last_migration, confirmed: None, allowed: Vec::new(), walk: Walk::default() })
+        Ok(Self {
+            cluster_id,
+            to,
+            stored_at,
+            last_migration,
+            confirmed: None,
+            allowed: Vec::new(),
+            walk: Walk::default(),
+        })
     }
 }
 
@@ -135,6 +151,12 @@ impl Migrating {
             (Some(_), Some(_)) => return Err(wrong("it names both a saga and a group".to_owned())),
         };
         let admin = look.client.admin();
+        let cluster_id = admin.cluster().await?.cluster_id;
+        if carried.as_ref().is_some_and(|carried| carried.cluster_id != cluster_id) {
+            let text =
+                "expected the cluster that showed this form, but it has been restored or recovered since; start again";
+            return Err(Problem::Asked(text.to_owned()));
+        }
         let target = match &carried {
             None => admin.saga_definition(&asked.definition).await?,
             Some(Carried { to, stored_at, .. }) => match admin.saga_definition_version(&asked.definition, *to).await {
@@ -148,7 +170,7 @@ impl Migrating {
         };
         let carried = match carried {
             Some(carried) => carried,
-            None => Carried::first(look, &asked.definition, &scope, &target).await?,
+            None => Carried::first(look, cluster_id, &scope, &target, &asked.definition).await?,
         };
         Ok(Self { look: look.clone(), definition: asked.definition, scope, target, carried })
     }

@@ -174,6 +174,17 @@ async fn a_target_that_is_gone_or_a_saga_that_has_ended_is_no_success() {
 }
 
 #[tokio::test]
+async fn a_form_of_a_lost_cluster_is_refused_by_its_successor() {
+    let (lost, successor) = (forgetful(["o-1"]).await, forgetful(["o-1"]).await);
+    for site in [&lost, &successor] {
+        store(site, pay().undo("refunds"), "accept").await;
+    }
+    let form = filled(&lost.get(ALL).await.1);
+    says(&successor.post(ALL, &form, ORIGIN).await.1, &["has been restored or recovered since; start again"]);
+    assert_eq!(version(&successor, "o-1").await, 1);
+}
+
+#[tokio::test]
 async fn many_sagas_move_in_parts_and_an_abandoned_migration_is_started_again() {
     let site = forgetful((0..250).map(|number| format!("o-{number}"))).await;
     let orders = site.client.saga("order");
