@@ -12,10 +12,10 @@ use std::time::Duration;
 use ticketrail_core::command::{
     AuditClass, AuditNote, ByHand, CancelRedrive, CancelReplay, CancelSaga, CloseQueue, CompleteStep, CreateQueue,
     CreateTopic, DeadLetterFilter, DeleteDependency, DeleteKeyRule, DeleteNamespace, DeleteQueue, DeleteSaga,
-    DeleteSchedule, DeleteTopic, DependencyRef, MigrateSaga, NotedChange, OnFull, Pause, PauseQueue, PauseSchedule,
-    PurgeQueue, PutDependency, PutSaga, PutSchedule, QueueRef, QueueSettings, RecordChange, ReleaseSingleton,
-    RetryStep, SagaChange, SagaVerb, ScheduleRef, SetBreaker, SetNamespace, SingletonRef, StartRedrive, StartReplay,
-    StepResult, Subscribe, TopicRef, TriggerSchedule, Unsubscribe, UpdateQueue,
+    DeleteSchedule, DeleteTopic, DependencyRef, Fence, MigrateSaga, NotedChange, OnFull, Pause, PauseQueue,
+    PauseSchedule, PurgeQueue, PutDependency, PutSaga, PutSchedule, QueueRef, QueueSettings, RecordChange,
+    ReleaseSingleton, RetryStep, SagaChange, SagaVerb, ScheduleRef, SetBreaker, SetNamespace, SingletonRef,
+    StartRedrive, StartReplay, StepResult, Subscribe, TopicRef, TriggerSchedule, Unsubscribe, UpdateQueue,
 };
 use ticketrail_core::query::DeadReason;
 use ticketrail_core::{Answered, Command, GroupId, limits};
@@ -26,9 +26,10 @@ use tonic::{Code, Request};
 
 use crate::call::{self, Changed};
 use crate::client::{CallerIdentity, ChangeReason};
-use crate::convert::field::timestamp_of_ms;
+use crate::convert::field::{self, timestamp_of_ms};
 use crate::convert::settings::kinds::choice_name;
-use crate::status::Refusal;
+use crate::convert::singleton;
+use crate::status::{FieldError, Refusal};
 
 /// The caller, as far as this server knows: its identity, if it had to prove one, and the address of the connection. And why it
 /// calls, if it has said so.
@@ -99,16 +100,26 @@ impl fmt::Display for Caller {
     }
 }
 
-/// The caller of a change, and the timeout of the call.
+/// The caller of a change, the timeout of the call, and the conditions on it.
 #[derive(Debug, Clone)]
 pub(crate) struct Asker {
     pub(crate) caller: Caller,
     pub(crate) timeout: Duration,
+    pub(crate) fences: Vec<Fence>,
 }
 
 impl Asker {
     pub(crate) fn of<T>(request: &Request<T>) -> Self {
-        Self { caller: Caller::of(request), timeout: call::timeout(request.metadata()) }
+        Self { caller: Caller::of(request), timeout: call::timeout(request.metadata()), fences: Vec::new() }
+    }
+
+    /// Adds the field `fences` of a request in this namespace.
+    pub(crate) fn fenced(self, namespace: &str, wire: Vec<v1::Fence>) -> Result<Self, FieldError> {
+        if let Some(number) = wire.iter().position(|fence| fence.note.is_some()) {
+            let reason = "expected no note, since an operator's change stores none";
+            return Err(FieldError::new(format!("fences[{number}].note"), reason));
+        }
+        Ok(Self { fences: singleton::fences("", Some(namespace), wire)?, ..self })
     }
 }
 
@@ -117,7 +128,7 @@ pub(crate) async fn propose(
     handle: &Handle,
     mut command: Command,
     request_id: Option<v1::RequestId>,
-    Asker { caller, timeout }: Asker,
+    Asker { caller, timeout, fences }: Asker,
 ) -> Result<Changed, Refusal> {
     if let (Some(own), Some(reason)) = (own_reason(&mut command), &caller.reason)
         && own.is_empty()
@@ -127,7 +138,11 @@ pub(crate) async fn propose(
     }
     let deed = Deed::of(&command);
     let note = caller.note(deed.iter().map(|deed| deed.noted(None)).collect());
-    let result = call::propose_noted(handle, command, request_id, timeout, note).await;
+    let result = async {
+        let (id, repeat) = field::request_id(request_id)?;
+        call::submit(handle, Call { command, id, repeat, timeout, audit: note, fences }).await
+    };
+    let result = result.await;
     if let Some(deed) = deed {
         deed.log(&caller, result.as_ref().map(messages));
     }
@@ -159,7 +174,7 @@ pub(crate) async fn record(handle: &Handle, deed: &Deed, caller: &Caller) {
     }
     let audit = caller.note(vec![deed.noted(None)]);
     let command = Command::RecordChange(RecordChange {});
-    let call = Call { command, id: None, repeat: false, timeout: RECORD_TIMEOUT, audit };
+    let call = Call { command, id: None, repeat: false, timeout: RECORD_TIMEOUT, audit, fences: Vec::new() };
     if let Err(error) = handle.call(call).await {
         tracing::warn!(%error, action = deed.action, "the cluster's audit log may lack a change; the log of this node has it");
     }

@@ -83,7 +83,7 @@ pub(crate) async fn propose_noted(
     audit: Option<Box<AuditNote>>,
 ) -> Result<Changed, Refusal> {
     let (id, repeat) = field::request_id(request_id)?;
-    submit(handle, Call { command, id, repeat, timeout, audit }).await
+    submit(handle, Call { command, id, repeat, timeout, audit, fences: Vec::new() }).await
 }
 
 /// The same, with a request id that has been decoded already.

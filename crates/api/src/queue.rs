@@ -93,7 +93,7 @@ impl QueueApi {
         repeat: bool,
         timeout: Duration,
     ) -> Result<(v1::Position, Committed), Refusal> {
-        let call = Call { command: Command::Commit(command), id, repeat, timeout, audit: None };
+        let call = Call { command: Command::Commit(command), id, repeat, timeout, audit: None, fences: Vec::new() };
         let Changed { position, answered } = call::submit(&self.handle, call).await?;
         let Answered::Committed(committed) = answered else {
             return Err(Refusal::mismatch("the results of a commit"));
@@ -396,7 +396,7 @@ impl QueueService for QueueApi {
             return Err(Refusal::sealed().into());
         } else {
             let command = Command::OpenSession(OpenSession { renew, ..OpenSession::default() });
-            self.handle.call(Call { command, id: None, repeat: false, timeout, audit: None }).await
+            self.handle.call(Call { command, id: None, repeat: false, timeout, audit: None, fences: Vec::new() }).await
         };
         let Changed { position, answered } = call::changed(done.map_err(Refusal::from)?)?;
         let Answered::SessionOpened(opened) = answered else {

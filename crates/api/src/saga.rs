@@ -47,7 +47,7 @@ impl ChangeRequest {
     /// Proposes a change of a definition, or of the version of its sagas.
     async fn define(self, command: Command) -> Result<Changed, Refusal> {
         let Self { handle, caller, request_id, timeout } = self;
-        audit::propose(&handle, command, request_id, Asker { caller, timeout }).await
+        audit::propose(&handle, command, request_id, Asker { caller, timeout, fences: Vec::new() }).await
     }
 
     /// Proposes one change of a saga. It is a commit with one part, which has its own result: so a refusal is about the saga,
@@ -211,11 +211,12 @@ impl SagaService for SagaApi {
         &self,
         request: Request<v1::DeleteSagaDefinitionRequest>,
     ) -> Result<Response<v1::DeleteSagaDefinitionResponse>, Status> {
-        let asked = self.asked(&request);
-        let v1::DeleteSagaDefinitionRequest { request_id, namespace, name } = request.into_inner();
+        let asker = Asker::of(&request);
+        let v1::DeleteSagaDefinitionRequest { request_id, namespace, name, fences } = request.into_inner();
+        let asker = asker.fenced(&namespace, fences)?;
         let saga = SagaName { namespace: field::namespace(namespace)?, name: field::queue_name("name", name)? };
         let command = Command::DeleteSaga(DeleteSaga { saga: Some(saga) });
-        let Changed { position, .. } = ChangeRequest { request_id, ..asked }.define(command).await?;
+        let Changed { position, .. } = audit::propose(&self.handle, command, request_id, asker).await?;
         Ok(Response::new(v1::DeleteSagaDefinitionResponse { position: Some(position) }))
     }
 
@@ -331,7 +332,7 @@ impl SagaService for SagaApi {
             let Answered::SagasMigrated(migrated) = answered else { return Err(mismatch().into()) };
             (Some(position), migrated)
         };
-        let (recently_restored, last_migration) = (migrated.recently_restored, migrated.last_migration);
+        let (recently_restored, last_migration) = (migrated.recently_restored, Some(migrated.last_migration));
         let results = migration::results(ids, migrated);
         Ok(Response::new(v1::MigrateSagaResponse { position, results, recently_restored, last_migration }))
     }

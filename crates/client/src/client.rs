@@ -182,13 +182,14 @@ impl Client {
     }
 
     /// Returns the same client for another namespace. If the client has fences, their namespace stays the old one, and the server
-    /// refuses each change.
+    /// refuses each change of data. An operator's change, such as a purge, is not fenced there.
     pub fn in_namespace(&self, namespace: &str) -> Client {
         Client { namespace: namespace.into(), ..self.clone() }
     }
 
     /// Returns the same client with one more condition on all changes of data: those of its queues, topics, sagas, deliveries,
-    /// producers and consumers. A request has at most 4 fences.
+    /// producers and consumers. From format 12 on, that includes a purge, a redrive, a replay, a schedule's trigger, and the deletion
+    /// of a queue, a topic or a saga's definition. A request has at most 4 fences.
     ///
     /// ```no_run
     /// # async fn example(client: ticketrail_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -254,6 +255,12 @@ impl Client {
     /// The conditions on a change of data.
     pub(crate) fn fences(&self) -> Vec<v1::Fence> {
         self.fences.to_vec()
+    }
+
+    /// The conditions on an operator's change: the fences of this namespace, without their notes.
+    pub(crate) fn operator_fences(&self) -> Vec<v1::Fence> {
+        let here = self.fences.iter().filter(|fence| *fence.namespace == *self.namespace);
+        here.map(|fence| v1::Fence { note: None, ..fence.clone() }).collect()
     }
 
     /// Whether its changes have neither fences nor a reason, which hold for a whole request.

@@ -80,6 +80,7 @@ fn handle(txn: &mut Txn<'_>, ordinal: u32, request: &Request) -> Result<Reply, E
         Ok(None) => {}
         Err(error) => return Err(error),
     }
+    fence::check_known(txn, &request.fences)?;
     let answered = match txn.rules {
         Rules::FirstRelease => first_release::run(txn, ordinal, command)?,
         Rules::Current => run(txn, command)?,

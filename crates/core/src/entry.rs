@@ -10,6 +10,7 @@ use crate::audit::AuditNote;
 use crate::command::Command;
 use crate::feature::{ENTRY_FORMATS, Feature};
 use crate::queue::receive::Receive;
+use crate::singleton::fence::Fence;
 use crate::time::{Stamp, Timestamp};
 
 /// A log entry: a batch of requests that is synced to disk once.
@@ -89,6 +90,9 @@ pub struct Request {
     /// Who asks, why, and for what, if the audit log is to know it.
     #[prost(message, optional, boxed, tag = "2")]
     pub audit: Option<Box<AuditNote>>,
+    /// The conditions on an operator's change. Other commands carry their own.
+    #[prost(message, repeated, tag = "3")]
+    pub fences: Vec<Fence>,
     /// The command; `None`: a command of a newer version.
     #[prost(
         oneof = "Command",
@@ -100,7 +104,7 @@ pub struct Request {
 impl Request {
     /// A request that is never repeated.
     pub fn anonymous(command: Command) -> Self {
-        Self { id: None, audit: None, command: Some(command) }
+        Self { id: None, audit: None, fences: Vec::new(), command: Some(command) }
     }
 
     /// A request that can be repeated under its id. The note for the audit log is added later: a repeat may come from another
@@ -129,7 +133,8 @@ impl Request {
     /// The entry format that it needs: see [`Command::format`].
     pub fn format(&self) -> u32 {
         let of_command = self.command.as_ref().map_or(Feature::Queues.format(), Command::format);
-        self.audit.as_ref().map_or(of_command, |note| of_command.max(note.format()))
+        let of_fences = if self.fences.is_empty() { Feature::Queues } else { Feature::OperatorFences }.format();
+        of_command.max(of_fences).max(self.audit.as_ref().map_or(0, |note| note.format()))
     }
 }
 

@@ -177,6 +177,8 @@ features! {
     PayloadSearch = 12,
     /// An overdue deadline and the pauses before it end together and in their order, whichever timer fires first.
     OrderedDeadlines = 12,
+    /// Fences on an operator's change, such as a purge.
+    OperatorFences = 12,
 }
 
 impl Feature {

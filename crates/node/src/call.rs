@@ -17,7 +17,7 @@ mod workers;
 
 use std::time::Duration;
 
-use ticketrail_core::command::{AcquireSingleton, AuditNote, Receive};
+use ticketrail_core::command::{AcquireSingleton, AuditNote, Fence, Receive};
 use ticketrail_core::query::Delivery;
 use ticketrail_core::{Command, Rejection, Reply, RequestId};
 
@@ -42,6 +42,9 @@ pub struct Call {
     pub timeout: Duration,
     /// What the audit log is to know of the change, once all members can read it. `None`: the change is not one of an operator.
     pub audit: Option<Box<AuditNote>>,
+    /// The conditions on an operator's change. They are dropped until the cluster's format has them, since released programs send
+    /// them, and must keep working during an upgrade.
+    pub fences: Vec<Fence>,
 }
 
 /// A long poll.

@@ -68,7 +68,11 @@ impl Lockers for NodeLockers {
         let command =
             Command::PutLocker(PutLocker { id: id.to_vec().into(), version, content: content.into(), keep_ms });
         Box::pin(async move {
-            match self.node()?.call(Call { command, id: None, repeat: false, timeout: CHANGE, audit: None }).await {
+            match self
+                .node()?
+                .call(Call { command, id: None, repeat: false, timeout: CHANGE, audit: None, fences: Vec::new() })
+                .await
+            {
                 Ok(_) => Ok(true),
                 Err(CallError::Rejected(rejection)) if PutLocker::is_conflict(&rejection) => Ok(false),
                 Err(error) => Err(error.to_string()),

@@ -74,7 +74,10 @@ impl Notices {
             let keep_ms = ends.values().max().map_or(0, |end| end.saturating_sub(now()).saturating_mul(1_000));
             let content = serde_json::to_vec(&ends).ok()?.into();
             let command = Command::PutLocker(PutLocker { id: holder.to_vec().into(), version, content, keep_ms });
-            self.node()?.call(Call { command, id: None, repeat: false, timeout: CHANGE, audit: None }).await.ok()
+            self.node()?
+                .call(Call { command, id: None, repeat: false, timeout: CHANGE, audit: None, fences: Vec::new() })
+                .await
+                .ok()
         };
         matches!(timeout(CHANGE, posting).await, Ok(Some(_)))
     }

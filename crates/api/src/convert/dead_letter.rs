@@ -25,6 +25,7 @@ pub(crate) fn start(wire: v1::StartRedriveRequest) -> Result<(Option<v1::Request
         max_redrives,
         reason,
         author,
+        fences: _,
     } = wire;
     let destination = if destination.is_empty() { destination } else { field::queue_name("destination", destination)? };
     let start = StartRedrive {
@@ -151,6 +152,7 @@ fn task(task: StartRedrive) -> v1::StartRedriveRequest {
         max_redrives,
         reason,
         author,
+        fences: Vec::new(),
     }
 }
 
@@ -206,6 +208,7 @@ mod tests {
             max_redrives: 2,
             reason: "the gateway is back".into(),
             author: "ann".into(),
+            fences: Vec::new(),
         };
         let (_, start) = start(sent.clone()).expect("it is legal");
         assert_eq!(task(start), sent);

@@ -152,7 +152,7 @@ impl Admin {
         let response = migration.call(self.client(), &[]).await?;
         Ok(MigrationAnnounced {
             recently_restored: response.recently_restored,
-            last_migration: response.last_migration,
+            last_migration: response.last_migration(),
         })
     }
 

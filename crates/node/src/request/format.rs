@@ -147,7 +147,7 @@ impl RaftGroups {
         if from < newest.format {
             let propose = async |command| {
                 let timeout = deadline.saturating_duration_since(first.config.clock.now());
-                first.call(Call { command, id: None, repeat: false, timeout, audit: None }).await
+                first.call(Call { command, id: None, repeat: false, timeout, audit: None, fences: Vec::new() }).await
             };
             let check = || first.upgrade_obstacle().map_or(Ok(()), |obstacle| Err(ChangeError::Precondition(obstacle)));
             check()?;

@@ -24,7 +24,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut stop: watch::Receiver<bool>) {
     let returning = async {
         loop {
             let command = shared.releases.next(|| catch_up(&shared)).await;
-            let call = Call { command, id: None, repeat: false, timeout: PATIENCE, audit: None };
+            let call = Call { command, id: None, repeat: false, timeout: PATIENCE, audit: None, fences: Vec::new() };
             match shared.propose_with_retries(Source::default(), call).await {
                 // The singleton was taken from its holder already.
                 Ok(_) | Err(CallError::Rejected(Rejection::SingletonLost(_) | Rejection::SingletonNotFound(_))) => {}

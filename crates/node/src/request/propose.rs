@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ticketrail_core::admission::{is_about_a_session, strip_failures};
 use ticketrail_core::planted::{Bug, is_planted};
-use ticketrail_core::{Command, Rejection, Request};
+use ticketrail_core::{Command, Feature, Rejection, Request};
 use tokio::time::timeout_at;
 
 use crate::call::caller::Source;
@@ -42,7 +42,7 @@ impl Shared {
         if !matches!(call.command, Command::UseFormat(_)) {
             self.check_format(call.command.format()).await.map_err(|error| self.final_error(error, call.repeat))?;
         }
-        let Call { command, id, mut repeat, timeout, audit } = call;
+        let Call { command, id, mut repeat, timeout, audit, fences } = call;
         let deadline = self.config.clock.now() + timeout;
         // These commands need no session of this node: to renew or end a session twice has the same effect as once.
         // Their rejection can also say that a session has ended, but it means the caller's session and not one of ours.
@@ -52,6 +52,9 @@ impl Shared {
             None => Request::anonymous(command),
         };
         request.audit = audit.and_then(|note| note.for_format(self.state.clock().ok()?.entry_format));
+        if !fences.is_empty() && Feature::OperatorFences.is_in(self.entry_format()?) {
+            request.fences = fences;
+        }
         let mut slot: Option<Slot> = None;
         let mut route = Route::new(self);
         loop {

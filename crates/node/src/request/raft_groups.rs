@@ -116,7 +116,8 @@ impl RaftGroups {
         if let Some(Answered::SessionOpened(opened)) = &done.reply.answered {
             let command = Command::OpenSession(OpenSession { renew: 0, session: opened.session, share: Some(share) });
             let timeout = by.saturating_duration_since(self.first.config.clock.now());
-            self.in_added_groups(&Call { command, id: None, repeat: false, timeout, audit: None }).await;
+            self.in_added_groups(&Call { command, id: None, repeat: false, timeout, audit: None, fences: Vec::new() })
+                .await;
         }
         Ok(done)
     }

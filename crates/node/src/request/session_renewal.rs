@@ -73,7 +73,7 @@ impl Shared {
         loop {
             let command = Command::OpenSession(OpenSession { renew: 0, session: self.draw_session()?, share });
             let timeout = by.saturating_duration_since(self.config.clock.now());
-            match self.call(Call { command, id: None, repeat: false, timeout, audit: None }).await {
+            match self.call(Call { command, id: None, repeat: false, timeout, audit: None, fences: Vec::new() }).await {
                 Err(CallError::Rejected(Rejection::SessionExists(_))) => {}
                 outcome => return outcome,
             }

@@ -57,7 +57,16 @@ impl Shared {
             let left = (begun + timeout).saturating_duration_since(now).max(PATIENCE);
             let command = Command::AcquireSingleton(acquire.clone());
             // Boxed, so that a caller needs no memory for a proposal while it waits.
-            match Box::pin(self.propose_acquire(Call { command, id, repeat, timeout: left, audit: None })).await {
+            match Box::pin(self.propose_acquire(Call {
+                command,
+                id,
+                repeat,
+                timeout: left,
+                audit: None,
+                fences: Vec::new(),
+            }))
+            .await
+            {
                 // Another caller was faster, or the lease lasts a little longer than this node had reckoned.
                 Err(CallError::Rejected(Rejection::SingletonHeld(_))) if now < deadline => repeat = false,
                 outcome => return outcome.map(|done| Acquired { done, waited: now - begun }),

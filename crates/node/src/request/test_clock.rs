@@ -65,7 +65,7 @@ impl RaftGroups {
 /// Moves the state's clocks, and then the leader's. In the other order, an entry in between would shorten all leases.
 async fn skip(node: Arc<Shared>, term: LedTerm, until: Timestamp) -> Result<(), ChangeError> {
     let command = Command::SkipTime(SkipTime { until_ms: until.0 });
-    let call = Call { command, id: None, repeat: false, timeout: SKIP, audit: None };
+    let call = Call { command, id: None, repeat: false, timeout: SKIP, audit: None, fences: Vec::new() };
     node.call(call).await.map_err(|error| ChangeError::Precondition(error.to_string()))?;
     term.clock.skip_to(until);
     node.hints.applied(vec![Effect::ScheduleDue(until.0), Effect::TopicsDue]);

@@ -136,6 +136,7 @@ async fn what_was_never_committed_may_take_effect() {
         repeat: false,
         timeout: Duration::from_secs(3),
         audit: None,
+        fences: Vec::new(),
     };
     let (told, ()) = futures::future::join(
         handle.call(asked),

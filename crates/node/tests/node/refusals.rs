@@ -225,8 +225,10 @@ async fn a_call_whose_outcome_is_late_is_in_doubt_and_happens_once() {
     let id = RequestId { session, seq: 1, ..RequestId::default() };
     let command = enqueue("orders", &["one"], 0);
     let timeout = Duration::from_millis(50);
-    let late =
-        rig.handle.call(Call { command: command.clone(), id: Some(id), repeat: false, timeout, audit: None }).await;
+    let late = rig
+        .handle
+        .call(Call { command: command.clone(), id: Some(id), repeat: false, timeout, audit: None, fences: Vec::new() })
+        .await;
     assert_eq!(late, Err(CallError::Unknown));
     rig.log.release_syncs();
     let again = rig.call_as(id, true, command).await.expect("an outcome");
@@ -256,7 +258,14 @@ async fn too_much_that_waits_is_refused_and_what_waits_can_be_taken_back() {
     }
     let admitted = calls.len() as u64;
     let timeout = Duration::from_millis(100);
-    let waits = Call { command: enqueue("orders", &[&body, &body], 0), id: None, repeat: false, timeout, audit: None };
+    let waits = Call {
+        command: enqueue("orders", &[&body, &body], 0),
+        id: None,
+        repeat: false,
+        timeout,
+        audit: None,
+        fences: Vec::new(),
+    };
     let waiting = tokio::spawn({
         let handle = rig.handle.clone();
         async move { handle.call(waits).await }

@@ -76,7 +76,7 @@ impl Rig {
     }
 
     pub(crate) async fn call_as(&self, id: RequestId, repeat: bool, command: Command) -> Result<Done, CallError> {
-        self.handle.call(Call { command, id: Some(id), repeat, timeout: SOON, audit: None }).await
+        self.handle.call(Call { command, id: Some(id), repeat, timeout: SOON, audit: None, fences: Vec::new() }).await
     }
 
     pub(crate) async fn enqueue(&self, queue: &str, body: &str) -> Enqueued {
@@ -128,7 +128,7 @@ impl Rig {
 }
 
 pub(crate) async fn call(handle: &Handle, command: Command) -> Result<Done, CallError> {
-    handle.call(Call { command, id: None, repeat: false, timeout: SOON, audit: None }).await
+    handle.call(Call { command, id: None, repeat: false, timeout: SOON, audit: None, fences: Vec::new() }).await
 }
 
 pub(crate) async fn info(handle: &Handle, name: &str) -> Option<QueueInfo> {

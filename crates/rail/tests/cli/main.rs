@@ -7,6 +7,7 @@ mod copies;
 mod curl;
 mod dependencies;
 mod empty_values;
+mod fences;
 mod files;
 mod find;
 mod hand_over;

@@ -19,7 +19,7 @@ pub(super) fn keep_windows(saga: &mut Instance, versions: &Versions) -> Result<(
     Ok(())
 }
 
-/// Gives the open steps their full time, as a resume would, if the saga is about to leave its last frozen queue. Returns whether it is.
+/// If the saga is about to leave its last frozen queue, gives its open steps their full time, as a resume would, and returns true.
 pub(super) fn thaw(txn: &mut Txn<'_>, saga: &mut Instance, versions: &Versions) -> Result<bool, Fault> {
     if !freeze::is_saga_frozen(txn, saga)? || freeze::is_frozen_in(txn, saga, &versions.target.definition)? {
         return Ok(false);

@@ -1,5 +1,6 @@
 //! Forwarding between a real leader and stand-ins for followers, over a network in memory.
 
+mod fences;
 mod net;
 mod rig;
 mod rooms;
@@ -26,6 +27,15 @@ async fn pair(config: NodeConfig) -> (Net, Leader, Follower) {
     let net = Net::default();
     let leader = Leader::start(&net, NodeConfig { node_id: 1, ..config.clone() }).await;
     let follower = Follower::start(&net, NodeConfig { node_id: 2, ..config }, &leader);
+    timeout(SOON, follower.handle.serving()).await.expect("a follower that serves");
+    (net, leader, follower)
+}
+
+/// The same in this entry format, with simulated time.
+async fn pair_in(format: u32) -> (Net, Leader, Follower) {
+    let net = Net::default();
+    let leader = Leader::start_in(&net, simulated(), format).await;
+    let follower = Follower::start(&net, NodeConfig { node_id: 2, ..simulated() }, &leader);
     timeout(SOON, follower.handle.serving()).await.expect("a follower that serves");
     (net, leader, follower)
 }
@@ -114,7 +124,8 @@ async fn a_call_that_is_late_is_in_doubt_and_its_repeat_has_the_first_outcome() 
     let (net, leader, follower) = pair(node(1)).await;
     let id = RequestId { session: session(&follower).await, seq: 1, ..RequestId::default() };
     let attempt = |repeat, timeout| {
-        let call = Call { command: enqueue("orders", "one"), id: Some(id), repeat, timeout, audit: None };
+        let call =
+            Call { command: enqueue("orders", "one"), id: Some(id), repeat, timeout, audit: None, fences: Vec::new() };
         let handle = follower.handle.clone();
         async move { handle.call(call).await }
     };
@@ -135,15 +146,28 @@ async fn without_a_leader_nothing_happens_unless_an_attempt_is_in_doubt() {
     follower.follows(None, 2);
     let short = Duration::from_millis(100);
     for (repeat, expected) in [(false, CallError::Unavailable(Unavailable::NoQuorum)), (true, CallError::Unknown)] {
-        let call = Call { command: enqueue("orders", "one"), id: Some(id), repeat, timeout: short, audit: None };
+        let call = Call {
+            command: enqueue("orders", "one"),
+            id: Some(id),
+            repeat,
+            timeout: short,
+            audit: None,
+            fences: Vec::new(),
+        };
         assert_eq!(follower.handle.call(call).await, Err(expected));
     }
     // The same with a leader that cannot be reached.
     net.close(&address(1));
     until("the loss of the line", || !follower.shared.forwarding.has_line(1)).await;
     follower.follows(Some(1), 3);
-    let call_once =
-        Call { command: enqueue("orders", "one"), id: Some(id), repeat: false, timeout: short, audit: None };
+    let call_once = Call {
+        command: enqueue("orders", "one"),
+        id: Some(id),
+        repeat: false,
+        timeout: short,
+        audit: None,
+        fences: Vec::new(),
+    };
     assert_eq!(follower.handle.call(call_once).await, Err(CallError::Unavailable(Unavailable::NoQuorum)));
     let poll = follower.handle.receive(receive("orders", 100)).await;
     assert_eq!(poll, Err(CallError::Unavailable(Unavailable::NoQuorum)));
@@ -189,7 +213,8 @@ async fn a_node_without_a_hint_is_not_asked_in_a_busy_loop() {
     third.follows(None, 2);
     follower.follows(Some(3), 2);
     let timeout = Duration::from_millis(500);
-    let call = Call { command: enqueue("orders", "one"), id: None, repeat: false, timeout, audit: None };
+    let call =
+        Call { command: enqueue("orders", "one"), id: None, repeat: false, timeout, audit: None, fences: Vec::new() };
     assert_eq!(follower.handle.call(call).await, Err(CallError::Unavailable(Unavailable::NoQuorum)));
     assert_eq!(enqueued(&leader), 0);
     follower.stop().await;
@@ -362,7 +387,14 @@ async fn a_node_of_another_cluster_is_not_served() {
     let stranger = Follower::start(&net, NodeConfig { cluster_id: [8; 16], ..node(2) }, &leader);
     let timeout = Duration::from_millis(300);
     let id = RequestId { session: 1, seq: 1, ..RequestId::default() };
-    let call = Call { command: enqueue("orders", "one"), id: Some(id), repeat: false, timeout, audit: None };
+    let call = Call {
+        command: enqueue("orders", "one"),
+        id: Some(id),
+        repeat: false,
+        timeout,
+        audit: None,
+        fences: Vec::new(),
+    };
     assert!(matches!(stranger.handle.call(call).await, Err(CallError::Unknown | CallError::Unavailable(_))));
     assert_eq!(enqueued(&leader), 0);
     stranger.stop().await;
@@ -573,8 +605,14 @@ async fn a_session_that_another_caller_has_used_is_replaced() {
         let session = own().await;
         // This request id says that the client has seen every outcome that the session will ever have.
         let id = RequestId { session, seq: 1 << 40, seen_below: 1 << 40, ..RequestId::default() };
-        let spoils =
-            Call { command: enqueue("orders", "two"), id: Some(id), repeat: false, timeout: SOON, audit: None };
+        let spoils = Call {
+            command: enqueue("orders", "two"),
+            id: Some(id),
+            repeat: false,
+            timeout: SOON,
+            audit: None,
+            fences: Vec::new(),
+        };
         handle.call(spoils).await.expect("an enqueue");
         call(&handle, enqueue("orders", "three")).await.expect("an enqueue");
         assert_ne!(own().await, session);

@@ -394,7 +394,7 @@ pub(super) fn node(id: u64) -> NodeConfig {
 }
 
 pub(super) async fn call(handle: &Handle, command: Command) -> Result<Done, CallError> {
-    handle.call(Call { command, id: None, repeat: false, timeout: SOON, audit: None }).await
+    handle.call(Call { command, id: None, repeat: false, timeout: SOON, audit: None, fences: Vec::new() }).await
 }
 
 pub(super) fn queue(name: &str) -> QueueRef {

@@ -12,14 +12,6 @@ use crate::call::{Deliveries, ReceiveCall, ReceiveError};
 
 type Receiving = JoinHandle<Result<Deliveries, ReceiveError>>;
 
-async fn pair_in(format: u32) -> (Net, Leader, Follower) {
-    let net = Net::default();
-    let leader = Leader::start_in(&net, simulated(), format).await;
-    let follower = Follower::start(&net, NodeConfig { node_id: 2, ..simulated() }, &leader);
-    timeout(SOON, follower.handle.serving()).await.expect("a follower that serves");
-    (net, leader, follower)
-}
-
 fn start(handle: &Handle, room: &Arc<TestRoom>, call: ReceiveCall) -> Receiving {
     let (handle, room) = (handle.clone(), room.clone());
     tokio::spawn(async move { handle.receive_into(Some(room), call).await })
