@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
-use ticketrail_cluster_tests::cluster::Cluster;
+use ticketrail_cluster_tests::cluster::{Cluster, Member};
 use ticketrail_cluster_tests::load::{self, Load, Plan};
 use ticketrail_cluster_tests::ports;
 use ticketrail_poll::poll;
@@ -143,6 +143,50 @@ fn empty_peers_found_no_cluster_beside_a_node_that_only_the_service_knows() -> a
     cluster.until_members("all four", |members| members.len() == 4 && members.iter().all(|member| member.alive))?;
     ensure!(load::queue_stats(&cluster.addresses(), "orders")?.enqueued == 1, "expected the message from before");
     Ok(())
+}
+
+#[test]
+fn the_only_named_peer_joins_the_others_after_it_has_lost_its_volume() -> anyhow::Result<()> {
+    let _turn = turns::together();
+    let mut cluster = Cluster::of(1, &[])?;
+    cluster.start_all()?;
+    load::one_message(&cluster.addresses(), "orders")?;
+    for name in ["b", "c"] {
+        let at = cluster.add_place(name, name)?;
+        cluster.restart(at)?;
+    }
+    let all_vote =
+        |members: &[Member]| members.len() == 3 && members.iter().all(|member| member.votes() && member.alive);
+    cluster.until_members("three voters", all_vote)?;
+    cluster.node_mut(0)?.server.kill_9()?;
+    cluster.node(0)?.wipe()?;
+    let service = cluster.node(1)?.peer_address().replace("127.0.0.1", "localhost");
+    cluster.set_extra(&["--peer-service-address", &service]);
+    cluster.restart(0)?;
+    ensure!(cluster.members(0)?.len() >= 3, "expected no cluster of its own");
+    cluster.until_members("three voters again", all_vote)?;
+    ensure!(load::queue_stats(&cluster.addresses()[..1], "orders")?.enqueued == 1, "expected the message from before");
+    Ok(())
+}
+
+#[test]
+fn a_founder_that_was_vetoed_starts_afresh_once_all_are_empty() -> anyhow::Result<()> {
+    let _turn = turns::together();
+    let mut cluster = Cluster::start(&[])?;
+    for at in 0..3 {
+        cluster.node_mut(at)?.server.kill_9()?;
+    }
+    let service = cluster.node(2)?.peer_address().replace("127.0.0.1", "localhost");
+    cluster.set_extra(&["--peer-service-address", &service]);
+    (0..2).try_for_each(|at| cluster.node(at)?.wipe())?;
+    (0..3).try_for_each(|at| cluster.spawn(at))?;
+    cluster.until("a veto", |cluster| {
+        Ok(cluster.node(0)?.server.log_of_this_life().contains("not bootstrapping a cluster").then_some(()))
+    })?;
+    cluster.node_mut(2)?.server.kill_9()?;
+    cluster.node(2)?.wipe()?;
+    cluster.spawn(2)?;
+    cluster.until("a new cluster", |cluster| Ok(cluster.node(0)?.id().map(drop)))
 }
 
 #[test]

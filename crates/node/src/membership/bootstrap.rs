@@ -70,7 +70,8 @@ impl Peering {
     ///
     /// Fails if the identity cannot be stored.
     pub async fn bootstrap(&self) -> Result<Identity, BootstrapError> {
-        let mut may_found = self.config().is_founder();
+        // `Some`: the founder has met a veto, while it discovered this many nodes.
+        let mut vetoed_among = None;
         let mut rounds = 0u32;
         loop {
             if let Some(identity) = self.identity() {
@@ -79,10 +80,21 @@ impl Peering {
             let identity_stored = self.0.identity_stored.notified();
             let round = if self.config().peers.is_empty() {
                 self.found_alone().await?
-            } else if may_found {
-                self.try_found(&mut may_found).await?
-            } else {
+            } else if !self.config().is_founder() {
                 self.try_join().await?
+            } else if let Some(nodes) = vetoed_among {
+                match self.try_join().await? {
+                    Round::NotYet(why) if self.are_all_empty(nodes).await => {
+                        vetoed_among = None;
+                        Round::NotYet(why)
+                    }
+                    Round::NotYet(why) => Round::NotYet(format!(
+                        "{why}. If the earlier cluster is gone for good, restart this node, and it bootstraps a new one"
+                    )),
+                    Round::Settled => Round::Settled,
+                }
+            } else {
+                self.try_found(&mut vetoed_among).await?
             };
             match round {
                 Round::Settled => {}
@@ -118,7 +130,7 @@ impl Peering {
         Ok(Round::Settled)
     }
 
-    async fn try_found(&self, may_found: &mut bool) -> Result<Round, BootstrapError> {
+    async fn try_found(&self, vetoed_among: &mut Option<usize>) -> Result<Round, BootstrapError> {
         let drawn = ClusterId(self.config().random.bytes()?);
         let cluster = self
             .keep(move |metadata| match metadata.founding()? {
@@ -143,7 +155,7 @@ impl Peering {
         }
         if let Some(veto) = promises.veto {
             tracing::info!(veto, "not bootstrapping a cluster; asking to join one");
-            *may_found = false;
+            *vetoed_among = Some(self.discovered().await.map_or(usize::MAX, |addresses| addresses.len()));
             self.keep(|metadata| metadata.set_founding(None)).await?;
             return Ok(Round::NotYet(veto));
         }
@@ -164,6 +176,15 @@ impl Peering {
         self.keep(move |metadata| metadata.set_identity(identity)).await?;
         tracing::info!(%identity, voters = promises.granted.len(), "bootstrapping a cluster");
         Ok(Round::Settled)
+    }
+
+    /// Whether at least this many nodes are discovered, and all answer that they are empty. A node that has merely left may come back
+    /// with its data.
+    async fn are_all_empty(&self, nodes: usize) -> bool {
+        let addresses = self.discovered().await.unwrap_or_default();
+        addresses.len() >= nodes.max(1)
+            && (join_all(addresses.iter().map(|address| self.greet(address))).await.into_iter())
+                .all(|answer| answer.is_ok_and(|answer| answer.identity.is_none()))
     }
 
     fn founding_id(&self) -> u64 {
@@ -301,7 +322,8 @@ impl Peering {
             && if initialized {
                 members.nodes.len() == 1 && self.identity().is_some_and(|mine| members.is_voter(mine.node))
             } else {
-                self.config().is_founder()
+                // A founder that has joined through a discovered node has a later id.
+                self.config().is_founder() && self.identity().is_some_and(|mine| mine.node == self.founding_id())
             };
         if alone {
             // A voter without peers needs no confirmation.

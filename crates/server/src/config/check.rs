@@ -40,6 +40,9 @@ impl Config {
         ] {
             require(address.is_empty() || is_address(address), key, || format!("HOST:PORT, but it is {address:?}"))?;
         }
+        require(self.peer_service_address.is_empty() || !self.peers.0.is_empty(), "peer_service_address", || {
+            "nothing while `peers` is empty, since such a node bootstraps alone, but it is set".to_owned()
+        })?;
         require(self.peers.0.is_empty() || is_address(&self.peer_address()), "advertise_peer", || {
             format!(
                 "an address where the peers reach this node, since peers does not name {}; peers is {}",
@@ -232,6 +235,7 @@ mod tests {
             (Config { name: "a b".into(), ..base() }, "name"),
             (Config { advertise_client: "host".into(), ..base() }, "advertise_client"),
             (Config { peer_service_address: "host".into(), ..base() }, "peer_service_address"),
+            (Config { peer_service_address: "host:1".into(), ..base() }, "peer_service_address"),
             (Config { advertise_peer: ":1".into(), ..base() }, "advertise_peer"),
             (Config { name: "c".into(), peers: "a=b:1".parse().unwrap_or_default(), ..base() }, "advertise_peer"),
             (
