@@ -98,11 +98,15 @@ fn a_cluster_that_has_started_empty_neither_displaces_nor_hides_the_last_backup_
     };
     for (sends, name) in [(0, "20190101T000000Z"), (2, LOST)] {
         back_up(sends)?;
-        fs::rename(volume.join(names(volume)?.last().context("a backup")?), volume.join(name))?;
+        fs::rename(
+            volume.join(names(volume)?.iter().rfind(|name| name.ends_with('Z')).context("a backup")?),
+            volume.join(name),
+        )?;
     }
     // The new cluster has come further in its log.
     let told = back_up(10)?;
-    ensure!(told.contains(&format!("{LOST} is kept")) && names(volume)?.len() == 3, "{told}");
+    ensure!(told.contains(&format!("{LOST} is kept")), "{told}");
+    ensure!(names(volume)?.iter().filter(|name| name.ends_with('Z')).count() == 3, "{:?}", names(volume));
 
     let data = data.path().display().to_string();
     let from = |name| run_pod(restore, volume, &[("TICKETRAIL_DATA_DIR", &data), ("FROM", name)]);
@@ -111,6 +115,14 @@ fn a_cluster_that_has_started_empty_neither_displaces_nor_hides_the_last_backup_
     let named = from(LOST)?;
     let told = said(&named).split_whitespace().collect::<Vec<_>>().join(" ");
     ensure!(named.status.success() && told.contains("messages 2"), "{told}");
+
+    // It stays even when the backups that showed its loss are gone, and a recovered cluster has taken their place.
+    let newest = names(volume)?.pop().context("a backup")?;
+    fs::rename(volume.join(newest), volume.join("20210101T000000Z"))?;
+    let manifest = volume.join("20210101T000000Z/MANIFEST.json");
+    fs::write(&manifest, fs::read_to_string(&manifest)?.replace("\"index\": ", "\"index\": 1000000000000"))?;
+    let told = back_up(0)?;
+    ensure!(told.contains(&format!("{LOST} is kept")) && volume.join(LOST).is_dir(), "{told}");
     Ok(())
 }
 

@@ -14,12 +14,15 @@ rail backup verify "$partial"
 mv -T "$partial" "$name"
 sync .
 
-kept=$(orphans)
-for each in $kept; do
-  echo "warning: $each is kept: it is the last backup of a cluster that an empty one has replaced. Restore it, or delete it" >&2
+for each in $(orphans); do touch "$each.kept"; done
+for each in $(kept); do
+  echo "warning: $each is kept: it is the last backup of a cluster that an empty one has replaced. Delete it once you do not need it" >&2
 done
 for each in $(backups | tail -n "+$((KEEP + 1))"); do
-  case $kept in *"$each"*) ;; *) rm -rf "$each" ;; esac
+  [ -e "$each.kept" ] || rm -rf "$each"
+done
+for each in ????????T??????Z.kept; do
+  [ -d "${each%.kept}" ] || rm -f "$each"
 done
 echo "backups, newest first:"
 backups

@@ -15,13 +15,17 @@ began_empty() {
 
 # The last backup of each cluster that such an empty one has replaced. It may be the only copy of that cluster's data.
 orphans() {
-  next=
+  next='' newer=''
   for each in $(backups); do
     cluster=$(field "$each" cluster_id)
     [ -n "$cluster" ] || continue
-    if [ -n "$next" ] && [ "$cluster" != "$(field "$next" cluster_id)" ] && began_empty "$next"; then
-      echo "$each"
-    fi
-    next=$each
+    case $newer in
+      *"$cluster"*) ;;
+      *) if [ -n "$next" ] && began_empty "$next"; then echo "$each"; fi ;;
+    esac
+    next=$each newer="$newer $cluster"
   done
 }
+
+# The backups that have once been found to be orphans. Each has a file NAME.kept, since the backups that showed it are pruned.
+kept() { for each in $(backups); do if [ -e "$each.kept" ]; then echo "$each"; fi; done; }
