@@ -25,7 +25,7 @@ impl Database {
         let transaction = self.begin().await?;
         let sql = "SELECT EXISTS (SELECT FROM pg_trigger JOIN pg_proc ON pg_proc.oid = tgfoid \
                    WHERE tgrelid = 'ticketrail_outbox'::regclass AND tgname = 'ticketrail_outbox_insert' \
-                   AND strpos(prosrc, 'pg_advisory_xact_lock') > 0)";
+                   AND (tgnargs = 0 OR strpos(prosrc, 'TG_NARGS') = 0))";
         let is_at_call = transaction.one(sql, &[]).await?.try_get(0)?;
         transaction.commit().await.map(|()| if is_at_call { Locks::AtCall } else { Locks::AtCommit })
     }

@@ -72,3 +72,31 @@ async fn each_part_that_is_dropped_comes_back() {
     }
     assert_eq!(shop.number("SELECT count(*) FROM ticketrail_outbox").await, 9);
 }
+
+#[tokio::test]
+async fn the_table_of_a_release_that_is_restored_alone_locks_at_once_and_gets_its_sequence_back() {
+    let shop = Shop::open("1").await;
+    shop.change(
+        "DROP TRIGGER ticketrail_outbox_insert ON ticketrail_outbox; DROP TRIGGER ticketrail_outbox_defer ON ticketrail_outbox; \
+         DROP TRIGGER ticketrail_outbox_order ON ticketrail_outbox; \
+         INSERT INTO ticketrail_outbox (id, shard, queue, aggregate, body) VALUES (30, 0, 'orders', 'o-1', '1'); \
+         CREATE TRIGGER ticketrail_outbox_insert BEFORE INSERT ON ticketrail_outbox \
+             FOR EACH ROW EXECUTE FUNCTION ticketrail_outbox_insert()",
+    )
+    .await;
+    shop.change("BEGIN").await;
+    shop.look.execute(ROW, &[&"orders", &"o-1", &"2"]).await.expect("a row");
+    assert_eq!(
+        shop.number("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()").await,
+        1
+    );
+    shop.change("ROLLBACK").await;
+
+    // The second install meets a complete outbox.
+    for next in [31, 32] {
+        shop.change("SELECT setval('ticketrail_outbox_id', 1)").await;
+        install(&shop, &[]);
+        shop.look.execute(ROW, &[&"orders", &"o-1", &"2"]).await.expect("a row");
+        assert_eq!(shop.number("SELECT max(id) FROM ticketrail_outbox").await, next);
+    }
+}

@@ -11033,7 +11033,6 @@ type TriggerScheduleRequest struct {
 	RequestId     *RequestId             `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	Namespace     string                 `protobuf:"bytes,2,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	Schedule      string                 `protobuf:"bytes,3,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	Fences        []*Fence               `protobuf:"bytes,15,rep,name=fences,proto3" json:"fences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11087,13 +11086,6 @@ func (x *TriggerScheduleRequest) GetSchedule() string {
 		return x.Schedule
 	}
 	return ""
-}
-
-func (x *TriggerScheduleRequest) GetFences() []*Fence {
-	if x != nil {
-		return x.Fences
-	}
-	return nil
 }
 
 type TriggerScheduleResponse struct {
@@ -12374,13 +12366,12 @@ const file_ticketrail_gosdk_wire_proto_rawDesc = "" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x1a\n" +
 	"\bschedule\x18\x03 \x01(\tR\bschedule\"U\n" +
 	"\x16ResumeScheduleResponse\x12;\n" +
-	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\"\xc9\x01\n" +
+	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\"\x93\x01\n" +
 	"\x16TriggerScheduleRequest\x12?\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\v2 .ticketrail.gosdk.wire.RequestIdR\trequestId\x12\x1c\n" +
 	"\tnamespace\x18\x02 \x01(\tR\tnamespace\x12\x1a\n" +
-	"\bschedule\x18\x03 \x01(\tR\bschedule\x124\n" +
-	"\x06fences\x18\x0f \x03(\v2\x1c.ticketrail.gosdk.wire.FenceR\x06fences\"\xff\x01\n" +
+	"\bschedule\x18\x03 \x01(\tR\bschedule\"\xff\x01\n" +
 	"\x17TriggerScheduleResponse\x12;\n" +
 	"\bposition\x18\x01 \x01(\v2\x1f.ticketrail.gosdk.wire.PositionR\bposition\x12\x1d\n" +
 	"\n" +
@@ -12972,22 +12963,21 @@ var file_ticketrail_gosdk_wire_proto_depIdxs = []int32{
 	35,  // 281: ticketrail.gosdk.wire.ResumeScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
 	60,  // 282: ticketrail.gosdk.wire.ResumeScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
 	35,  // 283: ticketrail.gosdk.wire.TriggerScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	54,  // 284: ticketrail.gosdk.wire.TriggerScheduleRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	60,  // 285: ticketrail.gosdk.wire.TriggerScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	154, // 286: ticketrail.gosdk.wire.TriggerScheduleResponse.planned_at:type_name -> google.protobuf.Timestamp
-	53,  // 287: ticketrail.gosdk.wire.TriggerScheduleResponse.saga:type_name -> ticketrail.gosdk.wire.SagaKey
-	35,  // 288: ticketrail.gosdk.wire.DeleteScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	60,  // 289: ticketrail.gosdk.wire.DeleteScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	35,  // 290: ticketrail.gosdk.wire.PublishRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
-	47,  // 291: ticketrail.gosdk.wire.PublishRequest.events:type_name -> ticketrail.gosdk.wire.NewEvent
-	54,  // 292: ticketrail.gosdk.wire.PublishRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
-	60,  // 293: ticketrail.gosdk.wire.PublishResponse.position:type_name -> ticketrail.gosdk.wire.Position
-	74,  // 294: ticketrail.gosdk.wire.PublishResponse.results:type_name -> ticketrail.gosdk.wire.PublishResult
-	295, // [295:295] is the sub-list for method output_type
-	295, // [295:295] is the sub-list for method input_type
-	295, // [295:295] is the sub-list for extension type_name
-	295, // [295:295] is the sub-list for extension extendee
-	0,   // [0:295] is the sub-list for field type_name
+	60,  // 284: ticketrail.gosdk.wire.TriggerScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	154, // 285: ticketrail.gosdk.wire.TriggerScheduleResponse.planned_at:type_name -> google.protobuf.Timestamp
+	53,  // 286: ticketrail.gosdk.wire.TriggerScheduleResponse.saga:type_name -> ticketrail.gosdk.wire.SagaKey
+	35,  // 287: ticketrail.gosdk.wire.DeleteScheduleRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	60,  // 288: ticketrail.gosdk.wire.DeleteScheduleResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	35,  // 289: ticketrail.gosdk.wire.PublishRequest.request_id:type_name -> ticketrail.gosdk.wire.RequestId
+	47,  // 290: ticketrail.gosdk.wire.PublishRequest.events:type_name -> ticketrail.gosdk.wire.NewEvent
+	54,  // 291: ticketrail.gosdk.wire.PublishRequest.fences:type_name -> ticketrail.gosdk.wire.Fence
+	60,  // 292: ticketrail.gosdk.wire.PublishResponse.position:type_name -> ticketrail.gosdk.wire.Position
+	74,  // 293: ticketrail.gosdk.wire.PublishResponse.results:type_name -> ticketrail.gosdk.wire.PublishResult
+	294, // [294:294] is the sub-list for method output_type
+	294, // [294:294] is the sub-list for method input_type
+	294, // [294:294] is the sub-list for extension type_name
+	294, // [294:294] is the sub-list for extension extendee
+	0,   // [0:294] is the sub-list for field type_name
 }
 
 func init() { file_ticketrail_gosdk_wire_proto_init() }

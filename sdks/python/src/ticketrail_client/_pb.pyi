@@ -1661,14 +1661,8 @@ class TriggerScheduleRequest(_Message):
     request_id: RequestId
     namespace: str
     schedule: str
-    fences: MutableSequence[Fence]
     def __init__(
-        self,
-        *,
-        request_id: RequestId | None = ...,
-        namespace: str | None = ...,
-        schedule: str | None = ...,
-        fences: Iterable[Fence] | None = ...,
+        self, *, request_id: RequestId | None = ..., namespace: str | None = ..., schedule: str | None = ...
     ) -> None: ...
 
 class TriggerScheduleResponse(_Message):

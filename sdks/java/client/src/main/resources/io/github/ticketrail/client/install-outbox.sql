@@ -9,22 +9,34 @@ DECLARE
     -- Whether a transaction locks an aggregate when it writes the row, and not only at its commit. NULL keeps that as it is, since
     -- programs of 0.3.0 and earlier may rely on such a lock. `rail outbox install --locks` sets it.
     locks_at_call boolean := NULL;
-    locked_at_call boolean;
+    call_is_on boolean;
     commit_is_off boolean;
+    always_locks boolean;
+    is_behind boolean := false;
 BEGIN
     -- Two programs that do this at one time do it one after the other.
     PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'));
     -- Opening a table makes this session see what the other one has created.
     PERFORM FROM pg_trigger LIMIT 1;
     SELECT (pg_identify_object('pg_class'::regclass, to_regclass('ticketrail_outbox'), 0)).schema INTO installed_in;
-    SELECT strpos(prosrc, 'pg_advisory_xact_lock') > 0 INTO locked_at_call FROM pg_proc
+    SELECT strpos(prosrc, 'TG_NARGS') = 0 INTO always_locks FROM pg_proc
         WHERE oid = to_regprocedure(coalesce(installed_in, quote_ident(current_schema())) || '.ticketrail_outbox_insert()');
+    SELECT tgnargs = 0 INTO call_is_on FROM pg_trigger
+        WHERE tgrelid = to_regclass('ticketrail_outbox') AND tgname = 'ticketrail_outbox_insert';
     SELECT tgqual IS NOT NULL INTO commit_is_off FROM pg_trigger
         WHERE tgrelid = to_regclass('ticketrail_outbox') AND tgname = 'ticketrail_outbox_defer';
     -- A partial restore can mix the function of one outbox with the triggers of another, so any sign of that lock counts.
-    locks_at_call := coalesce(locks_at_call, locked_at_call IS TRUE OR commit_is_off IS TRUE OR (installed_in IS NOT NULL
-        AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox')
+    locks_at_call := coalesce(locks_at_call, always_locks IS TRUE OR call_is_on IS TRUE OR commit_is_off IS TRUE
+        OR (installed_in IS NOT NULL AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox')
             AND tgname IN ('ticketrail_outbox_defer', 'ticketrail_outbox_order'))));
+
+    -- It can also bring rows back without their sequence.
+    IF has_table_privilege(to_regclass('ticketrail_outbox'), 'SELECT')
+        AND has_sequence_privilege(to_regclass('ticketrail_outbox_id'), 'UPDATE')
+        AND has_sequence_privilege(to_regclass('ticketrail_outbox_id'), 'SELECT')
+    THEN
+        is_behind := coalesce((SELECT max(id) FROM ticketrail_outbox) > coalesce(pg_sequence_last_value('ticketrail_outbox_id'), 0), false);
+    END IF;
 
     -- A complete outbox needs no lock and no privilege.
     IF num_nulls(to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_renumbered'),
@@ -34,7 +46,7 @@ BEGIN
         AND (SELECT count(*) FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox')
             AND tgname IN ('ticketrail_outbox_insert', 'ticketrail_outbox_defer', 'ticketrail_outbox_order')) = 3
     THEN
-        IF locked_at_call = locks_at_call AND commit_is_off = locks_at_call THEN
+        IF call_is_on = locks_at_call AND commit_is_off = locks_at_call AND NOT always_locks AND NOT is_behind THEN
             RETURN;
         END IF;
     END IF;
@@ -80,6 +92,9 @@ BEGIN
         IF commit_is_off <> locks_at_call THEN
             DROP TRIGGER ticketrail_outbox_defer ON ticketrail_outbox;
         END IF;
+        IF call_is_on <> locks_at_call THEN
+            DROP TRIGGER ticketrail_outbox_insert ON ticketrail_outbox;
+        END IF;
         LOCK TABLE ticketrail_outbox IN SHARE ROW EXCLUSIVE MODE;
         PERFORM set_config('search_path', installed_in, true);
     END IF;
@@ -100,8 +115,9 @@ BEGIN
     IF to_regclass('ticketrail_outbox_id') IS NULL THEN
         -- Without a cache: a later row must never get a lower number.
         CREATE SEQUENCE ticketrail_outbox_id CACHE 1;
-        PERFORM setval('ticketrail_outbox_id', max(id)) FROM ticketrail_outbox;
     END IF;
+    PERFORM setval('ticketrail_outbox_id', max(id)) FROM ticketrail_outbox
+        HAVING max(id) > coalesce(pg_sequence_last_value('ticketrail_outbox_id'), 0);
 
     -- Counts the ids that rows have given up at their commit, so that a resend can tell those gaps from purged rows.
     CREATE SEQUENCE IF NOT EXISTS ticketrail_outbox_renumbered;
@@ -116,14 +132,15 @@ BEGIN
         singleton text    NOT NULL
     );
 
-    EXECUTE $create$ CREATE OR REPLACE FUNCTION ticketrail_outbox_insert() RETURNS trigger LANGUAGE plpgsql
+    CREATE OR REPLACE FUNCTION ticketrail_outbox_insert() RETURNS trigger LANGUAGE plpgsql
         -- So that your service needs only the right to insert rows, and finds the sequence from any schema.
         SECURITY DEFINER SET search_path FROM CURRENT
     AS $function$
-    BEGIN$create$ || CASE WHEN locks_at_call THEN $create$
-        IF NEW.aggregate IS NOT NULL THEN
+    BEGIN
+        -- The trigger has an argument if the commit takes this lock. So a table that is restored alone still takes one of the two.
+        IF TG_NARGS = 0 AND NEW.aggregate IS NOT NULL THEN
             PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'), hashtext(NEW.aggregate));
-        END IF;$create$ ELSE '' END || $create$
+        END IF;
         NEW.id := nextval('ticketrail_outbox_id');
         NEW.shard := mod(abs(coalesce(hashtext(NEW.aggregate), NEW.id)), ticketrail_outbox_shards());
         -- Otherwise the relay could send a row that PostgreSQL forgets when it crashes.
@@ -132,7 +149,7 @@ BEGIN
         END IF;
         RETURN NEW;
     END
-    $function$ $create$;
+    $function$;
 
     -- Within an aggregate, ids must follow the commits. So a committing transaction locks its aggregates, and draws new ids if another
     -- has committed a higher one for them. It takes these locks last of all, and in ascending order, so they are never part of a deadlock.
@@ -234,8 +251,8 @@ BEGIN
     $function$;
 
     BEGIN
-        CREATE TRIGGER ticketrail_outbox_insert BEFORE INSERT ON ticketrail_outbox
-            FOR EACH ROW EXECUTE FUNCTION ticketrail_outbox_insert();
+        EXECUTE 'CREATE TRIGGER ticketrail_outbox_insert BEFORE INSERT ON ticketrail_outbox FOR EACH ROW '
+            || 'EXECUTE FUNCTION ticketrail_outbox_insert(' || CASE WHEN locks_at_call THEN '' ELSE 'commit' END || ')';
     EXCEPTION WHEN duplicate_object THEN
     END;
     BEGIN
