@@ -183,8 +183,8 @@ impl AdminService for AdminApi {
         request: Request<v1::DeleteQueueRequest>,
     ) -> Result<Response<v1::DeleteQueueResponse>, Status> {
         let asker = Asker::of(&request);
-        let v1::DeleteQueueRequest { request_id, namespace, queue, fences } = request.into_inner();
-        let target = target(asker.fenced(&namespace, fences)?, request_id, namespace, queue)?;
+        let v1::DeleteQueueRequest { request_id, namespace, queue } = request.into_inner();
+        let target = target(asker, request_id, namespace, queue)?;
         let command = |queue| Command::DeleteQueue(DeleteQueue { queue: Some(queue) });
         let (position, messages) = self.remove(target, command).await?;
         Ok(Response::new(v1::DeleteQueueResponse { position: Some(position), messages }))
@@ -195,8 +195,8 @@ impl AdminService for AdminApi {
         request: Request<v1::PurgeQueueRequest>,
     ) -> Result<Response<v1::PurgeQueueResponse>, Status> {
         let asker = Asker::of(&request);
-        let v1::PurgeQueueRequest { request_id, namespace, queue, fences } = request.into_inner();
-        let target = target(asker.fenced(&namespace, fences)?, request_id, namespace, queue)?;
+        let v1::PurgeQueueRequest { request_id, namespace, queue } = request.into_inner();
+        let target = target(asker, request_id, namespace, queue)?;
         let command = |queue| Command::PurgeQueue(PurgeQueue { queue: Some(queue) });
         let (position, messages) = self.remove(target, command).await?;
         Ok(Response::new(v1::PurgeQueueResponse { position: Some(position), messages }))

@@ -12,24 +12,25 @@ use std::time::Duration;
 use ticketrail_core::command::{
     AuditClass, AuditNote, ByHand, CancelRedrive, CancelReplay, CancelSaga, CloseQueue, CompleteStep, CreateQueue,
     CreateTopic, DeadLetterFilter, DeleteDependency, DeleteKeyRule, DeleteNamespace, DeleteQueue, DeleteSaga,
-    DeleteSchedule, DeleteTopic, DependencyRef, Fence, MigrateSaga, NotedChange, OnFull, Pause, PauseQueue,
-    PauseSchedule, PurgeQueue, PutDependency, PutSaga, PutSchedule, QueueRef, QueueSettings, RecordChange,
-    ReleaseSingleton, RetryStep, SagaChange, SagaVerb, ScheduleRef, SetBreaker, SetNamespace, SingletonRef,
-    StartRedrive, StartReplay, StepResult, Subscribe, TopicRef, TriggerSchedule, Unsubscribe, UpdateQueue,
+    DeleteSchedule, DeleteTopic, DependencyRef, MigrateSaga, NotedChange, OnFull, Pause, PauseQueue, PauseSchedule,
+    PurgeQueue, PutDependency, PutSaga, PutSchedule, QueueRef, QueueSettings, RecordChange, ReleaseSingleton,
+    RetryStep, SagaChange, SagaVerb, ScheduleRef, SetBreaker, SetNamespace, SingletonRef, StartRedrive, StartReplay,
+    StepResult, Subscribe, TopicRef, TriggerSchedule, Unsubscribe, UpdateQueue,
 };
 use ticketrail_core::query::DeadReason;
 use ticketrail_core::{Answered, Command, GroupId, limits};
 use ticketrail_node::call::Call;
 use ticketrail_node::{Backup, Handle, MemberChange, Program};
-use ticketrail_proto::v1;
+use ticketrail_proto::{metadata, v1};
+use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Code, Request};
 
 use crate::call::{self, Changed};
 use crate::client::{CallerIdentity, ChangeReason};
 use crate::convert::field::{self, timestamp_of_ms};
 use crate::convert::settings::kinds::choice_name;
-use crate::convert::singleton;
-use crate::status::{FieldError, Refusal};
+use crate::operator_fences;
+use crate::status::Refusal;
 
 /// The caller, as far as this server knows: its identity, if it had to prove one, and the address of the connection. And why it
 /// calls, if it has said so.
@@ -105,21 +106,13 @@ impl fmt::Display for Caller {
 pub(crate) struct Asker {
     pub(crate) caller: Caller,
     pub(crate) timeout: Duration,
-    pub(crate) fences: Vec<Fence>,
+    pub(crate) fences: Vec<MetadataValue<Ascii>>,
 }
 
 impl Asker {
     pub(crate) fn of<T>(request: &Request<T>) -> Self {
-        Self { caller: Caller::of(request), timeout: call::timeout(request.metadata()), fences: Vec::new() }
-    }
-
-    /// Adds the field `fences` of a request in this namespace.
-    pub(crate) fn fenced(self, namespace: &str, wire: Vec<v1::Fence>) -> Result<Self, FieldError> {
-        if let Some(number) = wire.iter().position(|fence| fence.note.is_some()) {
-            let reason = "expected no note, since an operator's change stores none";
-            return Err(FieldError::new(format!("fences[{number}].note"), reason));
-        }
-        Ok(Self { fences: singleton::fences("", Some(namespace), wire)?, ..self })
+        let fences = request.metadata().get_all(metadata::FENCE).iter().cloned().collect();
+        Self { caller: Caller::of(request), timeout: call::timeout(request.metadata()), fences }
     }
 }
 
@@ -140,6 +133,11 @@ pub(crate) async fn propose(
     let note = caller.note(deed.iter().map(|deed| deed.noted(None)).collect());
     let result = async {
         let (id, repeat) = field::request_id(request_id)?;
+        let fences = if !fences.is_empty() && operator_fences::covers(&command) {
+            operator_fences::read(&fences, &field::hex(&handle.status().cluster_id))?
+        } else {
+            Vec::new()
+        };
         call::submit(handle, Call { command, id, repeat, timeout, audit: note, fences }).await
     };
     let result = result.await;

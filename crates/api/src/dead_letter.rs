@@ -51,9 +51,7 @@ impl DeadLetterService for DeadLetterApi {
         request: Request<v1::StartRedriveRequest>,
     ) -> Result<Response<v1::StartRedriveResponse>, Status> {
         let asker = Asker::of(&request);
-        let mut request = request.into_inner();
-        let asker = asker.fenced(&request.namespace, std::mem::take(&mut request.fences))?;
-        let (request_id, start) = dead_letter::start(request)?;
+        let (request_id, start) = dead_letter::start(request.into_inner())?;
         let Changed { position, answered } =
             audit::propose(&self.handle, Command::StartRedrive(start), request_id, asker).await?;
         let Answered::RedriveStarted(RedriveChanged { number }) = answered else {

@@ -9,6 +9,7 @@
 //! - `status`: all errors, and their gRPC codes;
 //! - `call`: what all calls share: request ids, timeouts ([`parse_timeout`]), the freshness of reads; `wait`: reads that wait;
 //! - `access`: who may do what, and how much; `client`: gives each call services of its own, for its client;
+//! - `operator_fences`: the fences on a change by an operator;
 //! - `audit`: what the audit log, and the log of this node, are told of each change by an operator; `refused`: counts refusals;
 //! - `stream`: `Produce`, `Consume` and `WatchSingleton`; `receiving`: receives need room for their reply;
 //! - [`Transport`]: memory limits and timeouts for every request and answer;
@@ -28,6 +29,7 @@ mod dependency;
 mod kubemq;
 mod leader;
 mod leases;
+mod operator_fences;
 mod queue;
 mod receiving;
 mod refused;

@@ -212,8 +212,7 @@ impl SagaService for SagaApi {
         request: Request<v1::DeleteSagaDefinitionRequest>,
     ) -> Result<Response<v1::DeleteSagaDefinitionResponse>, Status> {
         let asker = Asker::of(&request);
-        let v1::DeleteSagaDefinitionRequest { request_id, namespace, name, fences } = request.into_inner();
-        let asker = asker.fenced(&namespace, fences)?;
+        let v1::DeleteSagaDefinitionRequest { request_id, namespace, name } = request.into_inner();
         let saga = SagaName { namespace: field::namespace(namespace)?, name: field::queue_name("name", name)? };
         let command = Command::DeleteSaga(DeleteSaga { saga: Some(saga) });
         let Changed { position, .. } = audit::propose(&self.handle, command, request_id, asker).await?;

@@ -133,8 +133,7 @@ impl ScheduleService for ScheduleApi {
         request: Request<v1::TriggerScheduleRequest>,
     ) -> Result<Response<v1::TriggerScheduleResponse>, Status> {
         let asker = Asker::of(&request);
-        let v1::TriggerScheduleRequest { request_id, namespace, schedule, fences } = request.into_inner();
-        let asker = asker.fenced(&namespace, fences)?;
+        let v1::TriggerScheduleRequest { request_id, namespace, schedule } = request.into_inner();
         let trigger = TriggerSchedule { schedule: Some(field::schedule(namespace, schedule)?) };
         let Changed { position, answered } =
             audit::propose(&self.handle, Command::TriggerSchedule(trigger), request_id, asker).await?;

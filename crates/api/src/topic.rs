@@ -77,8 +77,7 @@ impl TopicService for TopicApi {
         request: Request<v1::DeleteTopicRequest>,
     ) -> Result<Response<v1::DeleteTopicResponse>, Status> {
         let asker = Asker::of(&request);
-        let v1::DeleteTopicRequest { request_id, namespace, topic, fences } = request.into_inner();
-        let asker = asker.fenced(&namespace, fences)?;
+        let v1::DeleteTopicRequest { request_id, namespace, topic } = request.into_inner();
         let command = Command::DeleteTopic(DeleteTopic { topic: Some(topic::topic(namespace, topic)?) });
         let Changed { position, answered } = audit::propose(&self.handle, command, request_id, asker).await?;
         let Answered::TopicDeleted(done) = answered else { return Err(Refusal::mismatch("a topic deleted").into()) };
@@ -193,7 +192,6 @@ impl TopicService for TopicApi {
         let asker = Asker::of(&request);
         let mut request = request.into_inner();
         let request_id = request.request_id.take();
-        let asker = asker.fenced(&request.namespace, std::mem::take(&mut request.fences))?;
         let command = Command::StartReplay(retention::replay(request)?);
         let Changed { position, answered } = audit::propose(&self.handle, command, request_id, asker).await?;
         let Answered::ReplayChanged(range) = answered else {

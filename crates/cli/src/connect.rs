@@ -141,7 +141,7 @@ pub fn typed_flags(mut matches: &ArgMatches) -> Vec<String> {
     typed("addresses", "address").into_iter().chain(others).collect()
 }
 
-fn fence(text: &str) -> Result<Fence, String> {
+pub(crate) fn fence(text: &str) -> Result<Fence, String> {
     let parts = text.rsplit_once(':').filter(|(singleton, _)| !singleton.is_empty());
     let fence = parts.and_then(|(singleton, epoch)| Some(Fence::new(singleton, epoch.parse().ok()?)));
     fence.ok_or_else(|| format!("expected a singleton and an epoch, such as relay:7, but got {text:?}"))
@@ -288,7 +288,7 @@ impl Connection {
         let client = self.builder()?.namespace(&self.namespace).retry(policy).connect()?;
         let client = client.because(self.reason.as_deref().unwrap_or_default());
         Ok(match &self.fence {
-            Some(fence) => client.fenced(fence.clone()),
+            Some(fence) => crate::fence_home::fenced(&client, self, fence),
             None => client,
         })
     }

@@ -92,13 +92,7 @@ impl Admin {
     /// # Errors
     /// As for [`Admin::update_queue_with`].
     pub async fn delete_queue(&self, queue: &str) -> Result<u64, Error> {
-        change!(
-            self,
-            queue,
-            DeleteQueueRequest { fences: self.client.operator_fences() },
-            DELETE_QUEUE,
-            |answer: v1::DeleteQueueResponse| answer.messages
-        )
+        change!(self, queue, DeleteQueueRequest {}, DELETE_QUEUE, |answer: v1::DeleteQueueResponse| answer.messages)
     }
 
     /// Deletes all messages that are not leased, and returns how many there were.
@@ -106,13 +100,7 @@ impl Admin {
     /// # Errors
     /// As for [`Admin::update_queue_with`].
     pub async fn purge_queue(&self, queue: &str) -> Result<u64, Error> {
-        change!(
-            self,
-            queue,
-            PurgeQueueRequest { fences: self.client.operator_fences() },
-            PURGE_QUEUE,
-            |answer: v1::PurgeQueueResponse| answer.messages
-        )
+        change!(self, queue, PurgeQueueRequest {}, PURGE_QUEUE, |answer: v1::PurgeQueueResponse| answer.messages)
     }
 
     /// Stops delivery. Producers can still enqueue.

@@ -56,10 +56,13 @@ impl<'a> Changing<'a> {
         Explained(self, method)
     }
 
-    /// Adds the reason for the change to its request.
+    /// Adds the reason for the change to its request, and its fences.
     pub(crate) fn explain<T>(&self, mut request: Request<T>) -> Request<T> {
         if let Some(reason) = self.reason {
             request.metadata_mut().insert(metadata::REASON, reason.clone());
+        }
+        for fence in self.fences {
+            request.metadata_mut().append(metadata::FENCE, fence.clone());
         }
         request
     }

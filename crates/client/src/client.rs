@@ -48,6 +48,8 @@ pub struct Client {
     namespace: Arc<str>,
     /// Conditions on all changes of data.
     fences: Arc<[v1::Fence]>,
+    /// The same for an operator's changes, as metadata.
+    fence_metadata: Arc<[MetadataValue<Ascii>]>,
     /// Why this client makes changes, as metadata. `None`: it does not say.
     reason: Option<MetadataValue<Ascii>>,
     pub(crate) hooks: Hooks,
@@ -77,6 +79,8 @@ pub(crate) struct Changing<'a> {
     pub(crate) inner: &'a Inner,
     /// Why it is made, as metadata.
     pub(crate) reason: Option<&'a MetadataValue<Ascii>>,
+    /// Its fences, as metadata.
+    pub(crate) fences: &'a [MetadataValue<Ascii>],
 }
 
 impl Inner {
@@ -182,14 +186,13 @@ impl Client {
     }
 
     /// Returns the same client for another namespace. If the client has fences, their namespace stays the old one, and the server
-    /// refuses each change of data. An operator's change, such as a purge, is not fenced there.
+    /// refuses each change of data. An operator's change, such as a purge, passes while they hold.
     pub fn in_namespace(&self, namespace: &str) -> Client {
         Client { namespace: namespace.into(), ..self.clone() }
     }
 
     /// Returns the same client with one more condition on all changes of data: those of its queues, topics, sagas, deliveries,
-    /// producers and consumers. From format 12 on, that includes a purge, a redrive, a replay, a schedule's trigger, and the deletion
-    /// of a queue, a topic or a saga's definition. A request has at most 4 fences.
+    /// producers and consumers, and an operator's purges, redrives, replays and deletions. A request has at most 4 fences.
     ///
     /// ```no_run
     /// # async fn example(client: ticketrail_client::Client) -> Result<(), Box<dyn std::error::Error>> {
@@ -201,8 +204,11 @@ impl Client {
     /// # }
     /// ```
     pub fn fenced(&self, fence: Fence) -> Client {
+        // What is encoded is always valid.
+        let encoded = MetadataValue::try_from(metadata::encode(&fence.as_metadata(&self.namespace))).ok();
+        let fence_metadata = self.fence_metadata.iter().cloned().chain(encoded).collect();
         let fence = fence.into_wire(&self.namespace);
-        Client { fences: self.fences.iter().cloned().chain([fence]).collect(), ..self.clone() }
+        Client { fences: self.fences.iter().cloned().chain([fence]).collect(), fence_metadata, ..self.clone() }
     }
 
     /// Returns the same client with a reason for its changes, at most 512 bytes. The cluster's [audit log](Admin::audit_log) has it
@@ -255,12 +261,6 @@ impl Client {
     /// The conditions on a change of data.
     pub(crate) fn fences(&self) -> Vec<v1::Fence> {
         self.fences.to_vec()
-    }
-
-    /// The conditions on an operator's change: the fences of this namespace, without their notes.
-    pub(crate) fn operator_fences(&self) -> Vec<v1::Fence> {
-        let here = self.fences.iter().filter(|fence| *fence.namespace == *self.namespace);
-        here.map(|fence| v1::Fence { note: None, ..fence.clone() }).collect()
     }
 
     /// Whether its changes have neither fences nor a reason, which hold for a whole request.
@@ -378,7 +378,7 @@ impl Client {
                 }
             }));
         }
-        Changing { inner: &self.inner, reason: self.reason.as_ref() }
+        Changing { inner: &self.inner, reason: self.reason.as_ref(), fences: &self.fence_metadata }
     }
 
     /// What a read needs.
@@ -586,6 +586,7 @@ impl ClientBuilder {
             inner: Arc::new(inner),
             namespace: self.namespace.into(),
             fences: Arc::default(),
+            fence_metadata: Arc::default(),
             reason: None,
             hooks,
         })

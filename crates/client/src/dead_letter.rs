@@ -264,11 +264,8 @@ impl IntoFuture for RedriveCall {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             self.check_format().await?;
-            let make = |attempt: Attempt| v1::StartRedriveRequest {
-                request_id: Some(attempt.id),
-                fences: self.client.operator_fences(),
-                ..self.request.clone()
-            };
+            let make =
+                |attempt: Attempt| v1::StartRedriveRequest { request_id: Some(attempt.id), ..self.request.clone() };
             let read = |answer: v1::StartRedriveResponse| Ok(Ok(answer.redrive));
             self.client.changing().change(Duration::ZERO, make, dead_letter_service::START_REDRIVE, read).await
         })

@@ -108,11 +108,7 @@ impl ReplayCall {
     /// topic has no retention, the queue feeds a saga, or the subscription is behind or has a running replay; otherwise as for
     /// every change: see [`Error`].
     pub async fn start(self) -> Result<RangeInclusive<u64>, Error> {
-        let make = |attempt: Attempt| v1::StartReplayRequest {
-            request_id: Some(attempt.id),
-            fences: self.client.operator_fences(),
-            ..self.request.clone()
-        };
+        let make = |attempt: Attempt| v1::StartReplayRequest { request_id: Some(attempt.id), ..self.request.clone() };
         let read = |answer: v1::StartReplayResponse| Ok(Ok(answer.first_sequence..=answer.last_sequence));
         self.client.changing().change(Duration::ZERO, make, topic_service::START_REPLAY, read).await
     }

@@ -107,17 +107,12 @@ impl Schedule {
     /// [`Reason::RunUnfinished`](crate::Reason::RunUnfinished) if the last run is unfinished and the schedule allows no
     /// other one beside it; otherwise as for [`Schedule::pause`].
     pub async fn trigger(&self) -> Result<Triggered, Error> {
-        change!(
-            self,
-            TriggerScheduleRequest { fences: self.client.operator_fences() },
-            TRIGGER_SCHEDULE,
-            |run: v1::TriggerScheduleResponse| Triggered {
-                message_id: wire::maybe_text(run.message_id),
-                event_id: wire::maybe_text(run.event_id),
-                saga: run.saga.map(|saga| SagaKey::from_wire(Some(saga))),
-                planned_at: wire::some_time(run.planned_at),
-            }
-        )
+        change!(self, TriggerScheduleRequest {}, TRIGGER_SCHEDULE, |run: v1::TriggerScheduleResponse| Triggered {
+            message_id: wire::maybe_text(run.message_id),
+            event_id: wire::maybe_text(run.event_id),
+            saga: run.saga.map(|saga| SagaKey::from_wire(Some(saga))),
+            planned_at: wire::some_time(run.planned_at),
+        })
     }
 
     /// Deletes the schedule. What its runs have started goes on.

@@ -165,12 +165,19 @@ pub struct Fence {
     singleton: String,
     epoch: u64,
     note: Option<Bytes>,
+    cluster_id: Option<String>,
 }
 
 impl Fence {
     /// A fence of the holder with this epoch.
     pub fn new(singleton: impl Into<String>, epoch: u64) -> Self {
-        Self { singleton: singleton.into(), epoch, note: None }
+        Self { singleton: singleton.into(), epoch, note: None, cluster_id: None }
+    }
+
+    /// Names the singleton's cluster. Any other cluster then ignores the fence on an operator's change, such as a purge.
+    pub fn of_cluster(mut self, cluster_id: impl Into<String>) -> Self {
+        self.cluster_id = Some(cluster_id.into());
+        self
     }
 
     /// Leaves a note for the next holder, such as how far the work has come; at most 16 KiB. It is stored together with the
@@ -189,8 +196,16 @@ impl Fence {
         self
     }
 
+    pub(crate) fn as_metadata(&self, namespace: &str) -> String {
+        let namespace = if namespace.is_empty() { "default" } else { namespace };
+        // A space or a comma in a name must not pass for a separator.
+        let word = |name: &str| name.replace([' ', ','], "%");
+        let cluster = self.cluster_id.as_ref().map(|id| format!(" {id}")).unwrap_or_default();
+        format!("{} {} {}{cluster}", word(namespace), word(&self.singleton), self.epoch)
+    }
+
     pub(crate) fn into_wire(self, namespace: &str) -> v1::Fence {
-        let Self { singleton, epoch, note } = self;
+        let Self { singleton, epoch, note, cluster_id: _ } = self;
         v1::Fence { namespace: namespace.to_owned(), singleton, epoch, note }
     }
 }

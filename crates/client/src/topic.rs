@@ -492,13 +492,8 @@ impl Admin {
     /// # Errors
     /// [`Reason::TopicNotFound`](crate::Reason::TopicNotFound); otherwise as for every change.
     pub async fn delete_topic(&self, topic: &str) -> Result<u32, Error> {
-        change!(
-            self,
-            topic,
-            DeleteTopicRequest { fences: self.client().operator_fences() },
-            DELETE_TOPIC,
-            |answer: v1::DeleteTopicResponse| answer.subscriptions
-        )
+        change!(self, topic, DeleteTopicRequest {}, DELETE_TOPIC, |answer: v1::DeleteTopicResponse| answer
+            .subscriptions)
     }
 
     /// Subscribes a queue to a topic, and returns whether the subscription is new. If there is one, its filter and

@@ -80,7 +80,8 @@ fn handle(txn: &mut Txn<'_>, ordinal: u32, request: &Request) -> Result<Reply, E
         Ok(None) => {}
         Err(error) => return Err(error),
     }
-    fence::check_known(txn, &request.fences)?;
+    // One by one, since these may be of several namespaces.
+    request.fences.chunks(1).try_for_each(|one| fence::check(txn, one))?;
     let answered = match txn.rules {
         Rules::FirstRelease => first_release::run(txn, ordinal, command)?,
         Rules::Current => run(txn, command)?,

@@ -42,8 +42,7 @@ pub struct Call {
     pub timeout: Duration,
     /// What the audit log is to know of the change, once all members can read it. `None`: the change is not one of an operator.
     pub audit: Option<Box<AuditNote>>,
-    /// The conditions on an operator's change. They are dropped until the cluster's format has them, since released programs send
-    /// them, and must keep working during an upgrade.
+    /// The conditions on an operator's change.
     pub fences: Vec<Fence>,
 }
 

@@ -164,6 +164,8 @@ impl Handle {
     /// effect.
     pub async fn call(&self, call: Call) -> Result<Done, CallError> {
         let (shared, _turns) = self.may(&call.command, Patience { repeat: call.repeat, timeout: call.timeout }).await?;
+        let is_fenced = !call.fences.is_empty();
+        let call = if is_fenced { Box::pin(self.groups.read_fences(self.source, shared, call)).await? } else { call };
         let when_done = self.observe(&call.command);
         let call = Call { id: self.counted(call.id), ..call };
         let done = if is_about_a_session(&call.command) {

@@ -28,6 +28,7 @@ pub(crate) mod forwarding;
 pub(crate) mod isolation;
 pub(crate) mod large_reads;
 pub(crate) mod lease_return;
+mod operator_fences;
 pub(crate) mod propose;
 pub(crate) mod quota;
 pub(crate) mod raft_groups;

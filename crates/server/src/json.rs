@@ -163,7 +163,7 @@ struct Call {
 }
 
 impl Call {
-    async fn carry_out(self, method: &MethodDescriptor, mut head: Parts) -> Result<Response, Failure> {
+    async fn carry_out(self, method: &MethodDescriptor, head: Parts) -> Result<Response, Failure> {
         let Self { mut grpc, form, asked, limit, share, _held } = self;
         let mut frame = BytesMut::with_capacity(5);
         frame.put_u8(0);
@@ -175,8 +175,8 @@ impl Call {
             call = call
                 .header("grpc-timeout", if ms < 100_000_000 { format!("{ms}m") } else { format!("{}S", ms / 1_000) });
         }
-        for name in [header::AUTHORIZATION.as_str(), metadata::REASON, traces::PARENT, traces::STATE] {
-            if let Some(value) = head.headers.remove(name) {
+        for name in [header::AUTHORIZATION.as_str(), metadata::REASON, metadata::FENCE, traces::PARENT, traces::STATE] {
+            for value in head.headers.get_all(name) {
                 call = call.header(name, value);
             }
         }

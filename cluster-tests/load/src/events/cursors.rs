@@ -168,7 +168,6 @@ impl Reader {
             from: position(from),
             until: None,
             rate: if calls.rng.bool() { 20 } else { 0 },
-            fences: Vec::new(),
         };
         let gap = call!(calls, TopicServiceClient::start_replay, start)?.gap;
         if calls.rng.u8(..4) == 0 {

@@ -25,7 +25,6 @@ pub(crate) fn start(wire: v1::StartRedriveRequest) -> Result<(Option<v1::Request
         max_redrives,
         reason,
         author,
-        fences: _,
     } = wire;
     let destination = if destination.is_empty() { destination } else { field::queue_name("destination", destination)? };
     let start = StartRedrive {
@@ -152,7 +151,6 @@ fn task(task: StartRedrive) -> v1::StartRedriveRequest {
         max_redrives,
         reason,
         author,
-        fences: Vec::new(),
     }
 }
 
@@ -208,7 +206,6 @@ mod tests {
             max_redrives: 2,
             reason: "the gateway is back".into(),
             author: "ann".into(),
-            fences: Vec::new(),
         };
         let (_, start) = start(sent.clone()).expect("it is legal");
         assert_eq!(task(start), sent);

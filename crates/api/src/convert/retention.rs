@@ -51,7 +51,7 @@ fn no_position(at: &str) -> FieldError {
 
 /// A replay to start or to count.
 pub(crate) fn replay(request: v1::StartReplayRequest) -> Result<StartReplay, FieldError> {
-    let v1::StartReplayRequest { request_id: _, namespace, topic, queue, from, until, rate, fences: _ } = request;
+    let v1::StartReplayRequest { request_id: _, namespace, topic, queue, from, until, rate } = request;
     field::at_most("rate", "events a second", rate, limits::REPLAY_RATE_MAX)?;
     Ok(StartReplay {
         topic: Some(topic::topic(namespace, topic)?),

@@ -104,7 +104,6 @@ impl Admin {
             request_id: Some(attempt.id),
             namespace: self.client().namespace().to_owned(),
             name: name.to_owned(),
-            fences: self.client().operator_fences(),
         };
         let read = |_: v1::DeleteSagaDefinitionResponse| Ok(Ok(()));
         self.client().changing().change(Duration::ZERO, make, saga_service::DELETE_SAGA_DEFINITION, read).await

@@ -62,18 +62,6 @@ pub(crate) fn check(txn: &Txn<'_>, fences: &[Fence]) -> Result<(), Error> {
     Ok(())
 }
 
-/// The same for an operator's change, but only for the singletons that exist. `rail singleton run` gives its fence to every `rail`
-/// that it starts, and released scripts purge or redrive in other namespaces and clusters from there.
-pub(crate) fn check_known(txn: &Txn<'_>, fences: &[Fence]) -> Result<(), Error> {
-    for Fence { singleton, epoch, note: _ } in fences {
-        check_name(Some(singleton))?;
-        if SingletonRecord::load(txn, singleton)?.is_some() {
-            SingletonRecord::held_under(txn, singleton, *epoch)?;
-        }
-    }
-    Ok(())
-}
-
 /// Stores the notes of a request that has had an effect.
 pub(crate) fn leave_notes(txn: &mut Txn<'_>, fences: &[Fence]) -> Result<(), Fault> {
     for Fence { singleton, note, .. } in fences {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ticketrail_core::admission::{is_about_a_session, strip_failures};
 use ticketrail_core::planted::{Bug, is_planted};
-use ticketrail_core::{Command, Feature, Rejection, Request};
+use ticketrail_core::{Command, Rejection, Request};
 use tokio::time::timeout_at;
 
 use crate::call::caller::Source;
@@ -52,9 +52,7 @@ impl Shared {
             None => Request::anonymous(command),
         };
         request.audit = audit.and_then(|note| note.for_format(self.state.clock().ok()?.entry_format));
-        if !fences.is_empty() && Feature::OperatorFences.is_in(self.entry_format()?) {
-            request.fences = fences;
-        }
+        request.fences = fences;
         let mut slot: Option<Slot> = None;
         let mut route = Route::new(self);
         loop {

@@ -7,11 +7,15 @@ use crate::orders::rail;
 use crate::server::Server;
 
 /// In an order in which each can succeed.
-const CHANGES: [&str; 8] = [
+const CHANGES: [&str; 12] = [
     "dlq redrive orders --max 1 --yes",
     "dlq discard orders --yes",
     "topic replay news orders --from earliest --yes",
     "schedule trigger report",
+    "schedule delete report --yes",
+    "topic unsubscribe news orders",
+    "topic subscribe news orders --from earliest",
+    "topic create news --no-retention --yes",
     "queue purge orders --yes",
     "topic delete news --yes",
     "saga delete order --yes",
@@ -47,10 +51,28 @@ async fn an_operator_whose_fence_is_lost_changes_no_message() {
         assert!(refused.stderr.contains("nightly"), "{change}: {}", refused.stderr);
         rail(&server, &format!("{change} --fence nightly:{}", held.epoch())).ends(0);
     }
-
-    // The singleton's command may tidy up another namespace.
-    rail(&server, "msg send -n shop orders e").ends(0);
-    rail(&server, &format!("queue purge -n shop orders --yes --fence nightly:{}", held.epoch())).ends(0);
-    assert_eq!(held.client().in_namespace("shop").admin().delete_queue("orders").await.expect("deleted"), 0);
+    drop(held);
     client.close().await;
+}
+
+#[test]
+fn a_singletons_command_purges_elsewhere_until_the_singleton_is_forgotten() {
+    let (server, other) = (Server::start(&[]), Server::start(&[]));
+    for (at, namespace) in [(&server, "shop"), (&other, "default")] {
+        // A namesake is another singleton.
+        rail(at, &format!("singleton run nightly -n {namespace} -- true")).ends(0);
+        rail(at, &format!("msg send -n {namespace} orders a")).ends(0);
+    }
+    let script = format!(
+        r#"r={}; $r queue purge -n shop orders --yes && $r queue purge orders --yes --address {} && echo purged
+        env -u TICKETRAIL_FENCE $r msg send -n shop orders b
+        $r singleton release nightly --forget --reason test
+        $r queue purge -n shop orders --yes; echo "late: $?""#,
+        env!("CARGO_BIN_EXE_rail"),
+        other.address
+    );
+    let ran = server.rail(&["singleton", "run", "nightly", "--ttl", "5m", "--", "sh", "-c", &script]);
+    let lines: Vec<&str> = ran.stdout.lines().collect();
+    assert!(lines.contains(&"purged") && lines.contains(&"late: 5"), "{}{}", ran.stdout, ran.stderr);
+    assert_eq!(rail(&server, "msg peek -n shop orders -o json").ends(0).json().as_array().map(Vec::len), Some(1));
 }

@@ -9,8 +9,9 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use futures::StreamExt as _;
+use ticketrail_cli::fence_home;
 use ticketrail_client::{Client, Error, Held, Reason, Singleton, SingletonInfo};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
@@ -89,7 +90,10 @@ pub(super) async fn run(client: &Client, connection: &Connection, args: Run) -> 
             signal = signals.recv() => return Ok(Exit::Command(killed_by(signal as i32))),
         };
         output::say(format!("holds singleton {name} under epoch {}", held.epoch()));
-        let ended = execute(connection, &args, &held, &children, &mut signals).await;
+        // Without the id, the fence covers an operator's changes only at the same addresses.
+        let cluster = timeout(args.ttl / ASKED_AT, client.admin().cluster()).await.ok().and_then(Result::ok);
+        let cluster_id = cluster.map_or_else(|| "unknown".to_owned(), |cluster| cluster.cluster_id);
+        let ended = execute(connection, &cluster_id, &args, &held, &children, &mut signals).await;
         if let Err(error) = held.release().await
             && error.reason() != Some(&Reason::SingletonLost)
         {
@@ -149,6 +153,7 @@ async fn acquire(singleton: &Singleton, args: &Run) -> Result<Held, Error> {
 /// Runs the command once. Its whole process group is gone before the lease ends.
 async fn execute(
     connection: &Connection,
+    cluster_id: &str,
     args: &Run,
     held: &Held,
     children: &Children,
@@ -161,6 +166,7 @@ async fn execute(
         Failure::plain(if error.kind() == io::ErrorKind::NotFound { Exit::NotFound } else { Exit::Failed }, what)
     };
     let (mut command, mut gate) = Gate::before(program, rest).map_err(not_run)?;
+    let fence = format!("{}:{}", args.singleton, held.epoch());
     command
         .env("RAIL_SINGLETON", &args.singleton)
         .env("RAIL_EPOCH", held.epoch().to_string())
@@ -168,7 +174,8 @@ async fn execute(
         .env("TICKETRAIL_ADDR", connection.addresses.join(","))
         .env("TICKETRAIL_FOLLOW_HINTS", connection.follow_hints.to_string())
         .env("TICKETRAIL_NAMESPACE", &connection.namespace)
-        .env("TICKETRAIL_FENCE", format!("{}:{}", args.singleton, held.epoch()))
+        .env(fence_home::VARIABLE, fence_home::value(connection, &fence, cluster_id))
+        .env("TICKETRAIL_FENCE", fence)
         // The command is in a process group of its own, which may not read from a terminal.
         .stdin(if io::stdin().is_terminal() { Stdio::null() } else { Stdio::inherit() });
     let (group, _) = children.spawn(&mut command).map_err(not_run)?;

@@ -1,0 +1,42 @@
+//! Fences on an operator's change that its log entry cannot carry: those of another Raft group, and all before format 12.
+
+use ticketrail_core::command::Fence;
+use ticketrail_core::reply::SingletonLost;
+use ticketrail_core::{Answer, Feature, GroupId, Query, Rejection};
+use tokio::time::timeout;
+
+use crate::call::caller::Source;
+use crate::call::{Call, CallError, Freshness, Unavailable};
+use crate::request::raft_groups::RaftGroups;
+use crate::request::shared::Shared;
+
+impl RaftGroups {
+    /// Checks such fences with a read, and returns the call without them. `serving` is the group of its command.
+    pub(crate) async fn read_fences(&self, source: Source, serving: &Shared, call: Call) -> Result<Call, CallError> {
+        let has_format = Feature::OperatorFences.is_in(serving.entry_format()?);
+        let fits =
+            |fence: &Fence| has_format && GroupId::of_namespace(&fence.singleton.namespace) == serving.peers.group();
+        let (fences, to_read): (Vec<_>, Vec<_>) = call.fences.into_iter().partition(fits);
+        for fence in to_read {
+            let read = timeout(call.timeout, self.read_fence(source, fence)).await;
+            match read.unwrap_or(Err(CallError::Unavailable(Unavailable::NoQuorum))) {
+                Ok(()) => {}
+                // The earlier attempt may have passed while the fence held.
+                Err(_) if call.repeat => return Err(CallError::Unknown),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Call { fences, ..call })
+    }
+
+    async fn read_fence(&self, source: Source, Fence { singleton, epoch, .. }: Fence) -> Result<(), CallError> {
+        let query = Query::Singleton(singleton.clone());
+        let (answer, _) = self.query(source, GroupId::FIRST, query, Freshness::Linearizable).await?;
+        let found = if let Answer::Singletons(found) = answer { found.into_iter().next() } else { None };
+        if found.as_ref().is_some_and(|info| info.epoch == epoch && info.remaining_ms > 0) {
+            return Ok(());
+        }
+        let current = found.map_or(0, |info| info.epoch);
+        Err(CallError::Rejected(Rejection::SingletonLost(SingletonLost { singleton, epoch, current })))
+    }
+}
