@@ -83,7 +83,7 @@ pub enum Installed {
         /// The number of shards.
         shards: i32,
     },
-    /// A part of them was missing, and is there again.
+    /// A part of them was missing, or the sequence of the ids was behind the rows.
     Repaired {
         /// The number of shards.
         shards: i32,

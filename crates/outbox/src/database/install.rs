@@ -18,6 +18,7 @@ impl Database {
         let (was_current, had_parts) = (is_current(&transaction).await?, parts(&transaction).await?);
         // An upgrade waits for the transactions that write to the table.
         transaction.be_patient();
+        let was_behind = catch_up(&transaction).await?;
         transaction.run(schema).await?;
         check(&transaction, &[], &[]).await?;
         let found = super::shards(&transaction).await?;
@@ -28,7 +29,7 @@ impl Database {
         let done = match (is_new, wanted) {
             (true, _) => Installed::New,
             (false, Some(_)) => Installed::Divided { before: found },
-            (false, None) if was_current && parts(&transaction).await? > had_parts => {
+            (false, None) if was_current && (was_behind || parts(&transaction).await? > had_parts) => {
                 Installed::Repaired { shards: found }
             }
             (false, None) if was_current => Installed::Already { shards: found },
@@ -49,6 +50,15 @@ impl Database {
 async fn is_current(transaction: &Transaction<'_>) -> Result<bool, Error> {
     let sql = "SELECT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox') \
                AND tgname = 'ticketrail_outbox_order')";
+    Ok(transaction.one(sql, &[]).await?.try_get(0)?)
+}
+
+/// Moves the sequence of the ids past the rows, and returns whether it was behind. The schema does so too, but without telling.
+async fn catch_up(transaction: &Transaction<'_>) -> Result<bool, Error> {
+    let sql = "DO $$ BEGIN PERFORM set_config('ticketrail.outbox_moved_to', ticketrail_outbox_catch_up()::text, true); \
+               EXCEPTION WHEN undefined_function OR undefined_table OR read_only_sql_transaction THEN END $$";
+    transaction.run(sql).await?;
+    let sql = "SELECT coalesce(current_setting('ticketrail.outbox_moved_to', true), '') <> ''";
     Ok(transaction.one(sql, &[]).await?.try_get(0)?)
 }
 

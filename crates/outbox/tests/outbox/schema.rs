@@ -57,6 +57,7 @@ async fn each_part_that_is_dropped_comes_back() {
         "SEQUENCE ticketrail_outbox_renumbered",
         "INDEX ticketrail_outbox_waiting",
         "FUNCTION ticketrail_outbox_shards",
+        "FUNCTION ticketrail_outbox_catch_up",
         "FUNCTION ticketrail_outbox_insert CASCADE",
         "FUNCTION ticketrail_outbox_commit CASCADE",
         "TRIGGER ticketrail_outbox_defer ON ticketrail_outbox",
@@ -70,7 +71,7 @@ async fn each_part_that_is_dropped_comes_back() {
         assert_eq!(shop.number(parts).await, all, "{part}");
         shop.look.execute(ROW, &[&"orders", &"o-1", &part]).await.expect(part);
     }
-    assert_eq!(shop.number("SELECT count(*) FROM ticketrail_outbox").await, 9);
+    assert_eq!(shop.number("SELECT count(*) FROM ticketrail_outbox").await, 10);
 }
 
 #[tokio::test]
@@ -99,4 +100,48 @@ async fn the_table_of_a_release_that_is_restored_alone_locks_at_once_and_gets_it
         shop.look.execute(ROW, &[&"orders", &"o-1", &"2"]).await.expect("a row");
         assert_eq!(shop.number("SELECT max(id) FROM ticketrail_outbox").await, next);
     }
+}
+
+#[tokio::test]
+async fn any_role_moves_a_sequence_that_is_behind_and_none_moves_it_back() {
+    let shop = Shop::open("1").await;
+    shop.change("CREATE ROLE clerk; SELECT setval('ticketrail_outbox_id', 29)").await;
+    let next_id = async || {
+        shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect("a row");
+        shop.number("SELECT max(id) FROM ticketrail_outbox").await
+    };
+    assert_eq!(next_id().await, 30);
+    let url = |options: &str| format!("{} options='{options}'", shop.database.config());
+
+    shop.change("ALTER SEQUENCE ticketrail_outbox_id RESTART WITH 30").await;
+    // The sequence of a logical replica is always behind.
+    let said = install(&shop, &["--database-url", &url("-c default_transaction_read_only=on")]);
+    assert!(said.contains("already exists"), "{said}");
+    let said = install(&shop, &["--database-url", &url("-c role=clerk")]);
+    assert!(said.contains("is repaired"), "{said}");
+    assert_eq!(next_id().await, 31);
+
+    // An SDK runs the script alone. A temporary table of its session is not the outbox.
+    let script = String::from_utf8(shop.outbox(&["install", "--print"]).stdout).expect("text");
+    shop.change("ALTER SEQUENCE ticketrail_outbox_id RESTART; SET ROLE clerk").await;
+    shop.change(&script).await;
+    shop.change(
+        "CREATE TEMP TABLE ticketrail_outbox AS SELECT 500::bigint AS id; SELECT ticketrail_outbox_catch_up(); \
+         DROP TABLE pg_temp.ticketrail_outbox; RESET ROLE",
+    )
+    .await;
+    assert_eq!(next_id().await, 32);
+
+    shop.change("ALTER SEQUENCE ticketrail_outbox_id RESTART WITH 1000; DROP INDEX ticketrail_outbox_waiting").await;
+    install(&shop, &[]);
+    assert_eq!(next_id().await, 1000);
+}
+
+#[tokio::test]
+async fn an_outbox_whose_schema_is_renamed_takes_rows_again_after_an_install() {
+    let shop = Shop::open("1").await;
+    shop.change("ALTER SCHEMA public RENAME TO shop; SET search_path = shop").await;
+    shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect_err("the trigger does not find its sequence");
+    install(&shop, &["--database-url", &format!("{} options='-c search_path=shop'", shop.database.config())]);
+    shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect("a row");
 }

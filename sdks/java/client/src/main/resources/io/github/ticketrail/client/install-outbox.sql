@@ -12,7 +12,8 @@ DECLARE
     call_is_on boolean;
     commit_is_off boolean;
     always_locks boolean;
-    is_behind boolean := false;
+    is_in_place boolean := true;
+    failure text := 'ticketrail_outbox_id may be behind the rows of ticketrail_outbox: ';
 BEGIN
     -- Two programs that do this at one time do it one after the other.
     PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'));
@@ -31,14 +32,15 @@ BEGIN
             AND tgname IN ('ticketrail_outbox_defer', 'ticketrail_outbox_order'))));
 
     -- It can also bring rows back without their sequence.
-    IF has_table_privilege(to_regclass('ticketrail_outbox'), 'SELECT')
-        AND has_sequence_privilege(to_regclass('ticketrail_outbox_id'), 'UPDATE')
-        AND has_sequence_privilege(to_regclass('ticketrail_outbox_id'), 'SELECT')
-    THEN
-        is_behind := coalesce((SELECT max(id) FROM ticketrail_outbox) > coalesce(pg_sequence_last_value('ticketrail_outbox_id'), 0), false);
-    END IF;
+    BEGIN
+        PERFORM ticketrail_outbox_catch_up();
+    EXCEPTION WHEN undefined_function OR undefined_table THEN
+        -- A part is missing, or the schema has been renamed and the functions no longer find it.
+        is_in_place := false;
+    END;
+    failure := 'ticketrail_outbox is not upgraded: ';
 
-    -- A complete outbox needs no lock and no privilege.
+    -- A complete outbox needs no privilege, and blocks no writer.
     IF num_nulls(to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_renumbered'),
             to_regclass('ticketrail_outbox_home'), to_regprocedure('ticketrail_outbox_shards()'),
             to_regclass('ticketrail_outbox_waiting'), to_regclass('ticketrail_outbox_refused'),
@@ -46,7 +48,7 @@ BEGIN
         AND (SELECT count(*) FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox')
             AND tgname IN ('ticketrail_outbox_insert', 'ticketrail_outbox_defer', 'ticketrail_outbox_order')) = 3
     THEN
-        IF call_is_on = locks_at_call AND commit_is_off = locks_at_call AND NOT always_locks AND NOT is_behind THEN
+        IF call_is_on = locks_at_call AND commit_is_off = locks_at_call AND NOT always_locks AND is_in_place THEN
             RETURN;
         END IF;
     END IF;
@@ -116,8 +118,18 @@ BEGIN
         -- Without a cache: a later row must never get a lower number.
         CREATE SEQUENCE ticketrail_outbox_id CACHE 1;
     END IF;
-    PERFORM setval('ticketrail_outbox_id', max(id)) FROM ticketrail_outbox
-        HAVING max(id) > coalesce(pg_sequence_last_value('ticketrail_outbox_id'), 0);
+
+    -- The functions below run as their owner, so a caller's temporary table must not stand in for the outbox.
+    PERFORM set_config('search_path', current_setting('search_path') || ', pg_temp', true);
+
+    -- Moves the sequence past the rows, for any role. Returns its new value, or NULL if it was not behind.
+    CREATE OR REPLACE FUNCTION ticketrail_outbox_catch_up() RETURNS bigint LANGUAGE sql SECURITY DEFINER SET search_path FROM CURRENT
+    AS $function$
+        SELECT setval('ticketrail_outbox_id', max(id)) FROM ticketrail_outbox
+            HAVING max(id) >= (SELECT last_value + is_called::int FROM ticketrail_outbox_id)
+    $function$;
+    GRANT EXECUTE ON FUNCTION ticketrail_outbox_catch_up() TO PUBLIC;
+    PERFORM ticketrail_outbox_catch_up();
 
     -- Counts the ids that rows have given up at their commit, so that a resend can tell those gaps from purged rows.
     CREATE SEQUENCE IF NOT EXISTS ticketrail_outbox_renumbered;
@@ -272,7 +284,7 @@ EXCEPTION WHEN insufficient_privilege OR read_only_sql_transaction OR lock_not_a
         RAISE;
     END IF;
     -- The outbox of an earlier release still works.
-    RAISE WARNING USING MESSAGE = 'ticketrail_outbox is not upgraded: ' || SQLERRM,
+    RAISE WARNING USING MESSAGE = failure || SQLERRM,
         HINT = 'Run `rail outbox install` as its owner, without a timeout.';
 END
 $install$;
