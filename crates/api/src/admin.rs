@@ -373,8 +373,8 @@ impl AdminService for AdminApi {
         &self,
         request: Request<v1::ValidateChangesRequest>,
     ) -> Result<Response<v1::ValidateChangesResponse>, Status> {
-        let timeout = call::timeout(request.metadata());
-        let refused = validate::changes(&self.handle, self.settings, request.into_inner(), timeout).await?;
+        let asker = Asker::of(&request);
+        let refused = validate::changes(&self.handle, self.settings, request.into_inner(), asker).await?;
         Ok(Response::new(v1::ValidateChangesResponse { refused }))
     }
 

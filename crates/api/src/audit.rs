@@ -21,15 +21,14 @@ use ticketrail_core::query::DeadReason;
 use ticketrail_core::{Answered, Command, GroupId, limits};
 use ticketrail_node::call::Call;
 use ticketrail_node::{Backup, Handle, MemberChange, Program};
-use ticketrail_proto::{metadata, v1};
-use tonic::metadata::{Ascii, MetadataValue};
+use ticketrail_proto::v1;
 use tonic::{Code, Request};
 
 use crate::call::{self, Changed};
 use crate::client::{CallerIdentity, ChangeReason};
 use crate::convert::field::{self, timestamp_of_ms};
 use crate::convert::settings::kinds::choice_name;
-use crate::operator_fences;
+use crate::operator_fences::Fences;
 use crate::status::Refusal;
 
 /// The caller, as far as this server knows: its identity, if it had to prove one, and the address of the connection. And why it
@@ -106,13 +105,12 @@ impl fmt::Display for Caller {
 pub(crate) struct Asker {
     pub(crate) caller: Caller,
     pub(crate) timeout: Duration,
-    pub(crate) fences: Vec<MetadataValue<Ascii>>,
+    pub(crate) fences: Fences,
 }
 
 impl Asker {
     pub(crate) fn of<T>(request: &Request<T>) -> Self {
-        let fences = request.metadata().get_all(metadata::FENCE).iter().cloned().collect();
-        Self { caller: Caller::of(request), timeout: call::timeout(request.metadata()), fences }
+        Self { caller: Caller::of(request), timeout: call::timeout(request.metadata()), fences: Fences::of(request) }
     }
 }
 
@@ -133,11 +131,7 @@ pub(crate) async fn propose(
     let note = caller.note(deed.iter().map(|deed| deed.noted(None)).collect());
     let result = async {
         let (id, repeat) = field::request_id(request_id)?;
-        let fences = if !fences.is_empty() && operator_fences::covers(&command) {
-            operator_fences::read(&fences, &field::hex(&handle.status().cluster_id))?
-        } else {
-            Vec::new()
-        };
+        let fences = fences.on(std::slice::from_ref(&command), handle)?;
         call::submit(handle, Call { command, id, repeat, timeout, audit: note, fences }).await
     };
     let result = result.await;

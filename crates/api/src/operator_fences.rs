@@ -1,46 +1,67 @@
 //! Fences on an operator's change. They come in the metadata, because the SDK does not know which changes they cover.
 
-use ticketrail_core::command::{CreateTopic, Fence, ReleaseSingleton, Subscribe};
+use ticketrail_core::command::{CreateTopic, Fence, Subscribe};
 use ticketrail_core::{Command, limits};
+use ticketrail_node::Handle;
 use ticketrail_proto::{metadata, v1};
+use tonic::Request;
 use tonic::metadata::{Ascii, MetadataValue};
 
 use crate::convert::{field, singleton};
 use crate::status::FieldError;
 
-/// Whether the command deletes or sends messages, or ends something that sends them. Settings and pauses are not covered: a
-/// released script may restore those after it has lost its singleton.
-pub(crate) fn covers(command: &Command) -> bool {
+/// The length of a cluster id, in hexadecimal digits.
+const ID_DIGITS: usize = 32;
+
+/// The values of [`metadata::FENCE`] in a request.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Fences(Vec<MetadataValue<Ascii>>);
+
+impl Fences {
+    pub(crate) fn of<T>(request: &Request<T>) -> Self {
+        Self(request.metadata().get_all(metadata::FENCE).iter().cloned().collect())
+    }
+
+    /// The fences that must hold for these commands.
+    pub(crate) fn on(&self, commands: &[Command], handle: &Handle) -> Result<Vec<Fence>, FieldError> {
+        if self.0.is_empty() || !commands.iter().any(is_covered) {
+            return Ok(Vec::new());
+        }
+        read(&self.0, &field::hex(&handle.status().cluster_id))
+    }
+}
+
+/// Whether the command deletes or sends messages, or deletes sagas. No release has fenced anything else, so a script may restore
+/// settings, cancel its redrive or end its subscription after it has lost its singleton.
+fn is_covered(command: &Command) -> bool {
     matches!(
         command,
         Command::PurgeQueue(_)
             | Command::DeleteQueue(_)
             | Command::StartRedrive(_)
-            | Command::CancelRedrive(_)
             | Command::CreateTopic(CreateTopic { retention: Some(_), .. })
             | Command::DeleteTopic(_)
             | Command::Subscribe(Subscribe { from: Some(_), .. })
-            | Command::Unsubscribe(_)
             | Command::StartReplay(_)
-            | Command::CancelReplay(_)
             | Command::TriggerSchedule(_)
-            | Command::DeleteSchedule(_)
             | Command::DeleteSaga(_)
-            | Command::ReleaseSingleton(ReleaseSingleton { epoch: 0, .. })
     )
 }
 
 /// Reads the values of [`metadata::FENCE`], and leaves out the fences of other clusters.
-pub(crate) fn read(values: &[MetadataValue<Ascii>], cluster_id: &str) -> Result<Vec<Fence>, FieldError> {
+fn read(values: &[MetadataValue<Ascii>], cluster_id: &str) -> Result<Vec<Fence>, FieldError> {
     let wrong = |got: &str| {
-        FieldError::new(metadata::FENCE, format!("expected a namespace, a singleton and an epoch, but got {got:?}"))
+        let reason = format!("expected a namespace, a singleton, an epoch and at most a cluster id, but got {got:?}");
+        FieldError::new(metadata::FENCE, reason)
     };
+    let is_id = |word: &str| word.len() == ID_DIGITS && word.bytes().all(|digit| digit.is_ascii_hexdigit());
     let mut fences = Vec::new();
     for value in values {
         for text in String::from_utf8_lossy(value.as_bytes()).split(',') {
             let words: Vec<&str> = text.split_whitespace().collect();
             let (namespace, singleton, epoch) = match words[..] {
-                [_, _, _, cluster] if cluster != cluster_id => continue,
+                [_, _, _, cluster] if !is_id(cluster) => return Err(wrong(text)),
+                [_, _, _, cluster] if !cluster.eq_ignore_ascii_case(cluster_id) => continue,
                 [namespace, singleton, epoch] | [namespace, singleton, epoch, _] => (namespace, singleton, epoch),
                 _ => return Err(wrong(text)),
             };
@@ -58,15 +79,18 @@ pub(crate) fn read(values: &[MetadataValue<Ascii>], cluster_id: &str) -> Result<
 mod tests {
     use super::*;
 
-    fn epochs(text: &'static str) -> Result<Vec<u64>, String> {
-        let fences = read(&[MetadataValue::from_static(text)], "c1").map_err(|error| error.field)?;
+    fn epochs(text: &str) -> Result<Vec<u64>, String> {
+        let fences = read(&[text.parse().expect("ASCII")], &"c1".repeat(16)).map_err(|error| error.field)?;
         Ok(fences.iter().map(|fence| fence.epoch).collect())
     }
 
     #[test]
     fn fences_of_other_clusters_are_left_out_and_malformed_ones_refused() {
-        assert_eq!(epochs("shop a 1, shop b 2 c1,mall c 3 c2"), Ok(vec![1, 2]));
-        for text in ["", "a:1", "shop a x", "shop a 0", "shop a%20b 1", "s a 1,s b 1,s c 1,s d 1,s e 1"] {
+        let (own, other) = ("C1".repeat(16), "c2".repeat(16));
+        assert_eq!(epochs(&format!("shop a 1, shop b 2 {own},mall c 3 {other}")), Ok(vec![1, 2]));
+        for text in
+            ["", "a:1", "shop a 1 unknown", "shop a x", "shop a 0", "shop a%20b 1", "s a 1,s b 1,s c 1,s d 1,s e 1"]
+        {
             assert_eq!(epochs(text), Err(metadata::FENCE.to_owned()), "{text}");
         }
     }

@@ -37,13 +37,14 @@ impl<'a> Validate<'a> {
     /// those before it had been made.
     ///
     /// # Errors
-    /// As for every read; also if a permission or a quota does not suffice, or if there are more than 10,000 changes. A server of
+    /// As for every read; also if a permission or a quota does not suffice, a fence is lost, or there are more than 10,000 changes. A server of
     /// 0.1.0 refuses with [`Code::Unimplemented`](crate::Code::Unimplemented).
     pub async fn plan(&self, plan: Plan) -> Result<Vec<(usize, Refusal)>, Error> {
         plan.check_format(self.client).await?;
         let request =
             v1::ValidateChangesRequest { namespace: self.client.namespace().to_owned(), changes: plan.changes };
-        let answer = self.client.reading().read(|| request.clone(), admin_service::VALIDATE_CHANGES).await?;
+        let fenced = self.client.changing().explained(admin_service::VALIDATE_CHANGES);
+        let answer = self.client.reading().read(|| request.clone(), fenced).await?;
         let read = |it: v1::RefusedChange| (it.index as usize, Refusal::from_item(it.error.unwrap_or_default()));
         Ok(answer.refused.into_iter().map(read).collect())
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ticketrail_core::admission::is_about_a_session;
-use ticketrail_core::command::{QueueRef, SingletonRef};
+use ticketrail_core::command::{Fence, QueueRef, SingletonRef};
 use ticketrail_core::query::Scope;
 use ticketrail_core::reply::SingletonLease;
 use ticketrail_core::{
@@ -177,6 +177,11 @@ impl Handle {
             when_done(done.as_ref().map(Outcome::Done));
         }
         done
+    }
+
+    /// Fails if a [`Call`] with these fences would be refused now.
+    pub async fn check_fences(&self, fences: Vec<Fence>, timeout: Duration) -> Result<(), CallError> {
+        self.groups.check_fences(self.source, fences, timeout).await
     }
 
     /// Whether the cluster keeps an audit log. It does not yet while a member runs an older version.

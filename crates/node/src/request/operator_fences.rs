@@ -1,5 +1,7 @@
 //! Fences on an operator's change that its log entry cannot carry: those of another Raft group, and all before format 12.
 
+use std::time::Duration;
+
 use ticketrail_core::command::Fence;
 use ticketrail_core::reply::SingletonLost;
 use ticketrail_core::{Answer, Feature, GroupId, Query, Rejection};
@@ -17,16 +19,26 @@ impl RaftGroups {
         let fits =
             |fence: &Fence| has_format && GroupId::of_namespace(&fence.singleton.namespace) == serving.peers.group();
         let (fences, to_read): (Vec<_>, Vec<_>) = call.fences.into_iter().partition(fits);
-        for fence in to_read {
-            let read = timeout(call.timeout, self.read_fence(source, fence)).await;
-            match read.unwrap_or(Err(CallError::Unavailable(Unavailable::NoQuorum))) {
-                Ok(()) => {}
-                // The earlier attempt may have passed while the fence held.
-                Err(_) if call.repeat => return Err(CallError::Unknown),
-                Err(error) => return Err(error),
-            }
+        match self.check_fences(source, to_read, call.timeout).await {
+            Ok(()) => Ok(Call { fences, ..call }),
+            // The earlier attempt may have passed while the fence held.
+            Err(_) if call.repeat => Err(CallError::Unknown),
+            Err(error) => Err(error),
         }
-        Ok(Call { fences, ..call })
+    }
+
+    /// Fails unless each fence holds now.
+    pub(crate) async fn check_fences(
+        &self,
+        source: Source,
+        fences: Vec<Fence>,
+        within: Duration,
+    ) -> Result<(), CallError> {
+        for fence in fences {
+            let read = timeout(within, self.read_fence(source, fence)).await;
+            read.unwrap_or(Err(CallError::Unavailable(Unavailable::NoQuorum)))?;
+        }
+        Ok(())
     }
 
     async fn read_fence(&self, source: Source, Fence { singleton, epoch, .. }: Fence) -> Result<(), CallError> {

@@ -90,10 +90,9 @@ pub(super) async fn run(client: &Client, connection: &Connection, args: Run) -> 
             signal = signals.recv() => return Ok(Exit::Command(killed_by(signal as i32))),
         };
         output::say(format!("holds singleton {name} under epoch {}", held.epoch()));
-        // Without the id, the fence covers an operator's changes only at the same addresses.
         let cluster = timeout(args.ttl / ASKED_AT, client.admin().cluster()).await.ok().and_then(Result::ok);
-        let cluster_id = cluster.map_or_else(|| "unknown".to_owned(), |cluster| cluster.cluster_id);
-        let ended = execute(connection, &cluster_id, &args, &held, &children, &mut signals).await;
+        let cluster_id = cluster.as_ref().map(|cluster| cluster.cluster_id.as_str());
+        let ended = execute(connection, cluster_id, &args, &held, &children, &mut signals).await;
         if let Err(error) = held.release().await
             && error.reason() != Some(&Reason::SingletonLost)
         {
@@ -153,7 +152,7 @@ async fn acquire(singleton: &Singleton, args: &Run) -> Result<Held, Error> {
 /// Runs the command once. Its whole process group is gone before the lease ends.
 async fn execute(
     connection: &Connection,
-    cluster_id: &str,
+    cluster_id: Option<&str>,
     args: &Run,
     held: &Held,
     children: &Children,
