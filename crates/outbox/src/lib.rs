@@ -88,6 +88,11 @@ pub enum Installed {
         /// The number of shards.
         shards: i32,
     },
+    /// They could not be checked or changed: this role may not, its session is read-only, or it has reached its timeout.
+    Failed {
+        /// The number of shards.
+        shards: i32,
+    },
     /// They are those of an earlier release, and this role may not upgrade them, or has reached its timeout. They keep working.
     Outdated {
         /// The number of shards.

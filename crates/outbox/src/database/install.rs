@@ -15,11 +15,12 @@ impl Database {
             Err(Error::NotInstalled) => true,
             Err(error) => return Err(error),
         };
-        let (was_current, had_parts) = (is_current(&transaction).await?, parts(&transaction).await?);
+        let was_current = is_current(&transaction).await?;
         // An upgrade waits for the transactions that write to the table.
         transaction.be_patient();
-        let was_behind = catch_up(&transaction).await?;
         transaction.run(schema).await?;
+        let result: String =
+            transaction.one("SELECT current_setting('ticketrail.outbox_install')", &[]).await?.try_get(0)?;
         check(&transaction, &[], &[]).await?;
         let found = super::shards(&transaction).await?;
         let wanted = shards.map(i32::from).filter(|wanted| *wanted != found);
@@ -29,9 +30,8 @@ impl Database {
         let done = match (is_new, wanted) {
             (true, _) => Installed::New,
             (false, Some(_)) => Installed::Divided { before: found },
-            (false, None) if was_current && (was_behind || parts(&transaction).await? > had_parts) => {
-                Installed::Repaired { shards: found }
-            }
+            (false, None) if was_current && result == "failed" => Installed::Failed { shards: found },
+            (false, None) if was_current && result == "repaired" => Installed::Repaired { shards: found },
             (false, None) if was_current => Installed::Already { shards: found },
             (false, None) if is_current(&transaction).await? => Installed::Upgraded { shards: found },
             (false, None) => Installed::Outdated { shards: found },
@@ -50,22 +50,6 @@ impl Database {
 async fn is_current(transaction: &Transaction<'_>) -> Result<bool, Error> {
     let sql = "SELECT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox') \
                AND tgname = 'ticketrail_outbox_order')";
-    Ok(transaction.one(sql, &[]).await?.try_get(0)?)
-}
-
-/// Moves the sequence of the ids past the rows, and returns whether it was behind. The schema does so too, but without telling.
-async fn catch_up(transaction: &Transaction<'_>) -> Result<bool, Error> {
-    let sql = "DO $$ BEGIN PERFORM set_config('ticketrail.outbox_moved_to', ticketrail_outbox_catch_up()::text, true); \
-               EXCEPTION WHEN undefined_function OR undefined_table OR read_only_sql_transaction THEN END $$";
-    transaction.run(sql).await?;
-    let sql = "SELECT coalesce(current_setting('ticketrail.outbox_moved_to', true), '') <> ''";
-    Ok(transaction.one(sql, &[]).await?.try_get(0)?)
-}
-
-/// How many tables, indexes, sequences, functions and triggers the outboxes of the database have.
-async fn parts(transaction: &Transaction<'_>) -> Result<i64, Error> {
-    let sql = "SELECT count(*) FROM (SELECT relname FROM pg_class UNION ALL SELECT proname FROM pg_proc \
-               UNION ALL SELECT tgname FROM pg_trigger) AS parts WHERE starts_with(relname, 'ticketrail_outbox')";
     Ok(transaction.one(sql, &[]).await?.try_get(0)?)
 }
 

@@ -116,7 +116,7 @@ async fn any_role_moves_a_sequence_that_is_behind_and_none_moves_it_back() {
     shop.change("ALTER SEQUENCE ticketrail_outbox_id RESTART WITH 30").await;
     // The sequence of a logical replica is always behind.
     let said = install(&shop, &["--database-url", &url("-c default_transaction_read_only=on")]);
-    assert!(said.contains("already exists"), "{said}");
+    assert!(said.contains("could not be checked or repaired"), "{said}");
     let said = install(&shop, &["--database-url", &url("-c role=clerk")]);
     assert!(said.contains("is repaired"), "{said}");
     assert_eq!(next_id().await, 31);
@@ -138,10 +138,28 @@ async fn any_role_moves_a_sequence_that_is_behind_and_none_moves_it_back() {
 }
 
 #[tokio::test]
-async fn an_outbox_whose_schema_is_renamed_takes_rows_again_after_an_install() {
+async fn an_outbox_whose_schema_is_renamed_stops_using_the_one_that_has_its_old_name() {
     let shop = Shop::open("1").await;
-    shop.change("ALTER SCHEMA public RENAME TO shop; SET search_path = shop").await;
-    shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect_err("the trigger does not find its sequence");
-    install(&shop, &["--database-url", &format!("{} options='-c search_path=shop'", shop.database.config())]);
+    shop.change("SELECT setval('ticketrail_outbox_id', 29)").await;
+    shop.change("ALTER SCHEMA public RENAME TO shop; CREATE SCHEMA public; SET search_path = shop").await;
+    assert!(install(&shop, &[]).contains("is created"));
+    let url = format!("{} options='-c search_path=shop,public'", shop.database.config());
+    for done in ["is repaired", "already exists"] {
+        let said = install(&shop, &["--database-url", &url]);
+        assert!(said.contains(done), "{said}");
+    }
     shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect("a row");
+    assert_eq!(shop.number("SELECT max(id) FROM ticketrail_outbox").await, 30);
+}
+
+#[tokio::test]
+async fn the_owner_can_repair_an_outbox_that_an_administrator_has_upgraded() {
+    let shop = Shop::open("1").await;
+    shop.change("CREATE ROLE keeper; DROP SCHEMA public CASCADE; CREATE SCHEMA public AUTHORIZATION keeper").await;
+    shop.change(&format!("SET ROLE keeper; {RELEASED}; RESET ROLE")).await;
+    assert!(install(&shop, &[]).contains("is upgraded"));
+    shop.change("DROP INDEX ticketrail_outbox_waiting").await;
+    let url = format!("{} options='-c role=keeper'", shop.database.config());
+    let said = install(&shop, &["--database-url", &url]);
+    assert!(said.contains("is repaired"), "{said}");
 }

@@ -12,7 +12,10 @@ DECLARE
     call_is_on boolean;
     commit_is_off boolean;
     always_locks boolean;
-    is_in_place boolean := true;
+    is_in_place boolean;
+    is_whole boolean;
+    moved_to bigint;
+    owner regrole;
     failure text := 'ticketrail_outbox_id may be behind the rows of ticketrail_outbox: ';
 BEGIN
     -- Two programs that do this at one time do it one after the other.
@@ -20,8 +23,11 @@ BEGIN
     -- Opening a table makes this session see what the other one has created.
     PERFORM FROM pg_trigger LIMIT 1;
     SELECT (pg_identify_object('pg_class'::regclass, to_regclass('ticketrail_outbox'), 0)).schema INTO installed_in;
-    SELECT strpos(prosrc, 'TG_NARGS') = 0 INTO always_locks FROM pg_proc
-        WHERE oid = to_regprocedure(coalesce(installed_in, quote_ident(current_schema())) || '.ticketrail_outbox_insert()');
+    IF installed_in IS NOT NULL THEN
+        -- The functions keep this path. They run as their owner, so a caller's temporary table must not stand in for the outbox.
+        PERFORM set_config('search_path', installed_in || ', pg_temp', true);
+        SELECT strpos(prosrc, 'TG_NARGS') = 0 INTO always_locks FROM pg_proc WHERE oid = to_regprocedure('ticketrail_outbox_insert()');
+    END IF;
     SELECT tgnargs = 0 INTO call_is_on FROM pg_trigger
         WHERE tgrelid = to_regclass('ticketrail_outbox') AND tgname = 'ticketrail_outbox_insert';
     SELECT tgqual IS NOT NULL INTO commit_is_off FROM pg_trigger
@@ -31,26 +37,29 @@ BEGIN
         OR (installed_in IS NOT NULL AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox')
             AND tgname IN ('ticketrail_outbox_defer', 'ticketrail_outbox_order'))));
 
-    -- It can also bring rows back without their sequence.
-    BEGIN
-        PERFORM ticketrail_outbox_catch_up();
-    EXCEPTION WHEN undefined_function OR undefined_table THEN
-        -- A part is missing, or the schema has been renamed and the functions no longer find it.
-        is_in_place := false;
-    END;
+    -- In a renamed or copied schema, the functions look for the table in the old one. A new owner may shut them out.
+    SELECT count(*) = 3 INTO is_in_place FROM pg_proc WHERE 'search_path=' || installed_in || ', pg_temp' = ANY (proconfig)
+        AND has_table_privilege(proowner, to_regclass('ticketrail_outbox'), 'UPDATE')
+        AND oid IN (to_regprocedure('ticketrail_outbox_catch_up()'), to_regprocedure('ticketrail_outbox_insert()'),
+            to_regprocedure('ticketrail_outbox_commit()'));
+    -- A restore can bring rows back without their sequence.
+    IF is_in_place AND to_regclass('ticketrail_outbox_id') IS NOT NULL THEN
+        moved_to := ticketrail_outbox_catch_up();
+    END IF;
     failure := 'ticketrail_outbox is not upgraded: ';
 
-    -- A complete outbox needs no privilege, and blocks no writer.
-    IF num_nulls(to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_renumbered'),
+    is_whole := is_in_place AND num_nulls(to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_renumbered'),
             to_regclass('ticketrail_outbox_home'), to_regprocedure('ticketrail_outbox_shards()'),
             to_regclass('ticketrail_outbox_waiting'), to_regclass('ticketrail_outbox_refused'),
             to_regclass('ticketrail_outbox_held_up'), to_regclass('ticketrail_outbox_published')) = 0
         AND (SELECT count(*) FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox')
-            AND tgname IN ('ticketrail_outbox_insert', 'ticketrail_outbox_defer', 'ticketrail_outbox_order')) = 3
-    THEN
-        IF call_is_on = locks_at_call AND commit_is_off = locks_at_call AND NOT always_locks AND is_in_place THEN
-            RETURN;
-        END IF;
+            AND tgname IN ('ticketrail_outbox_insert', 'ticketrail_outbox_defer', 'ticketrail_outbox_order')) = 3;
+    -- `rail outbox install` reports this.
+    PERFORM set_config('ticketrail.outbox_install', CASE WHEN is_whole AND moved_to IS NULL THEN 'whole' ELSE 'repaired' END, true);
+    -- A whole outbox needs no privilege, and blocks no writer.
+    IF is_whole AND call_is_on = locks_at_call AND commit_is_off = locks_at_call AND NOT always_locks THEN
+        PERFORM set_config('search_path', callers_path, true);
+        RETURN;
     END IF;
 
     IF installed_in IS NULL THEN
@@ -89,6 +98,7 @@ BEGIN
             -- Each row is changed, which leaves old versions behind in the index of waiting rows.
             autovacuum_vacuum_scale_factor = 0.01
         );
+        PERFORM set_config('search_path', quote_ident(current_schema()) || ', pg_temp', true);
     ELSE
         -- No transaction may begin under the old trigger and commit under the new ones.
         IF commit_is_off <> locks_at_call THEN
@@ -98,7 +108,6 @@ BEGIN
             DROP TRIGGER ticketrail_outbox_insert ON ticketrail_outbox;
         END IF;
         LOCK TABLE ticketrail_outbox IN SHARE ROW EXCLUSIVE MODE;
-        PERFORM set_config('search_path', installed_in, true);
     END IF;
 
     -- Only what waits, however many old rows there are.
@@ -119,9 +128,6 @@ BEGIN
         CREATE SEQUENCE ticketrail_outbox_id CACHE 1;
     END IF;
 
-    -- The functions below run as their owner, so a caller's temporary table must not stand in for the outbox.
-    PERFORM set_config('search_path', current_setting('search_path') || ', pg_temp', true);
-
     -- Moves the sequence past the rows, for any role. Returns its new value, or NULL if it was not behind.
     CREATE OR REPLACE FUNCTION ticketrail_outbox_catch_up() RETURNS bigint LANGUAGE sql SECURITY DEFINER SET search_path FROM CURRENT
     AS $function$
@@ -129,7 +135,6 @@ BEGIN
             HAVING max(id) >= (SELECT last_value + is_called::int FROM ticketrail_outbox_id)
     $function$;
     GRANT EXECUTE ON FUNCTION ticketrail_outbox_catch_up() TO PUBLIC;
-    PERFORM ticketrail_outbox_catch_up();
 
     -- Counts the ids that rows have given up at their commit, so that a resend can tell those gaps from purged rows.
     CREATE SEQUENCE IF NOT EXISTS ticketrail_outbox_renumbered;
@@ -278,11 +283,25 @@ BEGIN
     EXCEPTION WHEN duplicate_object THEN
     END;
 
+    -- After an administrator's install, the table's owner must still be able to replace these.
+    SELECT relowner INTO owner FROM pg_class WHERE oid = 'ticketrail_outbox'::regclass
+        AND pg_get_userbyid(relowner) <> current_user AND has_schema_privilege(relowner, relnamespace, 'USAGE');
+    IF FOUND THEN
+        BEGIN
+            EXECUTE format('ALTER SEQUENCE ticketrail_outbox_id OWNER TO %1$s; ALTER SEQUENCE ticketrail_outbox_renumbered OWNER TO %1$s;
+                ALTER FUNCTION ticketrail_outbox_shards() OWNER TO %1$s; ALTER FUNCTION ticketrail_outbox_catch_up() OWNER TO %1$s;
+                ALTER FUNCTION ticketrail_outbox_insert() OWNER TO %1$s; ALTER FUNCTION ticketrail_outbox_commit() OWNER TO %1$s', owner);
+        EXCEPTION WHEN insufficient_privilege THEN
+        END;
+    END IF;
+
+    PERFORM ticketrail_outbox_catch_up();
     PERFORM set_config('search_path', callers_path, true);
 EXCEPTION WHEN insufficient_privilege OR read_only_sql_transaction OR lock_not_available OR query_canceled OR deadlock_detected THEN
     IF num_nulls(to_regclass('ticketrail_outbox'), to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_home')) > 0 THEN
         RAISE;
     END IF;
+    PERFORM set_config('ticketrail.outbox_install', 'failed', true);
     -- The outbox of an earlier release still works.
     RAISE WARNING USING MESSAGE = failure || SQLERRM,
         HINT = 'Run `rail outbox install` as its owner, without a timeout.';

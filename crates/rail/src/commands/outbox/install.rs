@@ -53,6 +53,10 @@ impl Install {
             }
             Installed::Upgraded { shards } => format!("table ticketrail_outbox is upgraded, with shards: {shards}"),
             Installed::Repaired { shards } => format!("table ticketrail_outbox is repaired, with shards: {shards}"),
+            Installed::Failed { shards } => format!(
+                "warning: table ticketrail_outbox, with shards: {shards}, could not be checked or repaired; run this command as \
+                 its owner, in a session that can write and has no timeout"
+            ),
             Installed::Outdated { shards } => format!(
                 "warning: table ticketrail_outbox, with shards: {shards}, is that of an earlier release, and this role may not \
                      upgrade it, or has reached its timeout; run this command as its owner, without a timeout"
