@@ -16,6 +16,11 @@ DECLARE
     is_whole boolean;
     moved_to bigint;
     owner regrole;
+    -- The triggers that still call functions in the schema that the table was moved from, and that schema.
+    strays name[];
+    moved_from regnamespace;
+    stray name;
+    shards int;
     failure text := 'ticketrail_outbox_id may be behind the rows of ticketrail_outbox: ';
 BEGIN
     -- Two programs that do this at one time do it one after the other.
@@ -24,7 +29,7 @@ BEGIN
     PERFORM FROM pg_trigger LIMIT 1;
     SELECT (pg_identify_object('pg_class'::regclass, to_regclass('ticketrail_outbox'), 0)).schema INTO installed_in;
     IF installed_in IS NOT NULL THEN
-        -- The functions keep this path. They run as their owner, so a caller's temporary table must not stand in for the outbox.
+        -- The checks must not find the parts of another outbox.
         PERFORM set_config('search_path', installed_in || ', pg_temp', true);
         SELECT strpos(prosrc, 'TG_NARGS') = 0 INTO always_locks FROM pg_proc WHERE oid = to_regprocedure('ticketrail_outbox_insert()');
     END IF;
@@ -38,17 +43,22 @@ BEGIN
             AND tgname IN ('ticketrail_outbox_defer', 'ticketrail_outbox_order'))));
 
     -- In a renamed or copied schema, the functions look for the table in the old one. A new owner may shut them out.
-    SELECT count(*) = 3 INTO is_in_place FROM pg_proc WHERE 'search_path=' || installed_in || ', pg_temp' = ANY (proconfig)
-        AND has_table_privilege(proowner, to_regclass('ticketrail_outbox'), 'UPDATE')
-        AND oid IN (to_regprocedure('ticketrail_outbox_catch_up()'), to_regprocedure('ticketrail_outbox_insert()'),
-            to_regprocedure('ticketrail_outbox_commit()'));
+    SELECT count(*) = 3 INTO is_in_place FROM pg_proc, unnest(proconfig) AS setting
+        WHERE starts_with(setting, 'search_path=' || installed_in || ',')
+            AND (proname = 'ticketrail_outbox_insert' OR has_table_privilege(proowner, to_regclass('ticketrail_outbox'), 'UPDATE'))
+            AND oid IN (to_regprocedure('ticketrail_outbox_catch_up()'), to_regprocedure('ticketrail_outbox_insert()'),
+                to_regprocedure('ticketrail_outbox_commit()'));
+    SELECT array_agg(tgname), min(pronamespace) INTO strays, moved_from FROM pg_trigger JOIN pg_proc ON pg_proc.oid = tgfoid
+        WHERE tgrelid = to_regclass('ticketrail_outbox') AND pronamespace <> to_regnamespace(installed_in)
+            AND tgname IN ('ticketrail_outbox_insert', 'ticketrail_outbox_defer', 'ticketrail_outbox_order');
     -- A restore can bring rows back without their sequence.
     IF is_in_place AND to_regclass('ticketrail_outbox_id') IS NOT NULL THEN
         moved_to := ticketrail_outbox_catch_up();
     END IF;
     failure := 'ticketrail_outbox is not upgraded: ';
 
-    is_whole := is_in_place AND num_nulls(to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_renumbered'),
+    is_whole := is_in_place AND strays IS NULL
+        AND num_nulls(to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_renumbered'),
             to_regclass('ticketrail_outbox_home'), to_regprocedure('ticketrail_outbox_shards()'),
             to_regclass('ticketrail_outbox_waiting'), to_regclass('ticketrail_outbox_refused'),
             to_regclass('ticketrail_outbox_held_up'), to_regclass('ticketrail_outbox_published')) = 0
@@ -98,17 +108,24 @@ BEGIN
             -- Each row is changed, which leaves old versions behind in the index of waiting rows.
             autovacuum_vacuum_scale_factor = 0.01
         );
-        PERFORM set_config('search_path', quote_ident(current_schema()) || ', pg_temp', true);
-    ELSE
-        -- No transaction may begin under the old trigger and commit under the new ones.
-        IF commit_is_off <> locks_at_call THEN
-            DROP TRIGGER ticketrail_outbox_defer ON ticketrail_outbox;
-        END IF;
-        IF call_is_on <> locks_at_call THEN
-            DROP TRIGGER ticketrail_outbox_insert ON ticketrail_outbox;
-        END IF;
-        LOCK TABLE ticketrail_outbox IN SHARE ROW EXCLUSIVE MODE;
+        installed_in := quote_ident(current_schema());
     END IF;
+
+    -- The functions keep this path. Your own triggers may need the caller's schemas. The functions run as their owner, so a
+    -- temporary table must not stand in for the outbox.
+    PERFORM set_config('search_path', installed_in || ', ' || callers_path || ', pg_temp', true);
+
+    -- No transaction may begin under the old trigger and commit under the new ones.
+    IF commit_is_off <> locks_at_call THEN
+        DROP TRIGGER ticketrail_outbox_defer ON ticketrail_outbox;
+    END IF;
+    IF call_is_on <> locks_at_call THEN
+        DROP TRIGGER ticketrail_outbox_insert ON ticketrail_outbox;
+    END IF;
+    FOREACH stray IN ARRAY coalesce(strays, '{}') LOOP
+        EXECUTE format('DROP TRIGGER IF EXISTS %I ON ticketrail_outbox', stray);
+    END LOOP;
+    LOCK TABLE ticketrail_outbox IN SHARE ROW EXCLUSIVE MODE;
 
     -- Only what waits, however many old rows there are.
     CREATE INDEX IF NOT EXISTS ticketrail_outbox_waiting ON ticketrail_outbox (shard, id) WHERE published_at IS NULL AND error IS NULL;
@@ -119,11 +136,16 @@ BEGIN
 
     -- The number of shards, 1 to 64. Each has a relay of its own, and an aggregate belongs to one shard. More than one helps only
     -- where one relay is too slow. `rail outbox install --shards 4` changes it, and gives the rows that wait to their new shards.
-    IF to_regprocedure('ticketrail_outbox_shards()') IS NULL THEN
-        CREATE FUNCTION ticketrail_outbox_shards() RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT 1';
+    IF to_regprocedure(installed_in || '.ticketrail_outbox_shards()') IS NULL THEN
+        IF to_regprocedure(moved_from || '.ticketrail_outbox_shards()') IS NULL THEN
+            CREATE FUNCTION ticketrail_outbox_shards() RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT 1';
+        ELSE
+            EXECUTE format('SELECT %s.ticketrail_outbox_shards()', moved_from) INTO shards;
+            EXECUTE format('CREATE FUNCTION ticketrail_outbox_shards() RETURNS int LANGUAGE sql IMMUTABLE AS %L', 'SELECT ' || shards);
+        END IF;
     END IF;
 
-    IF to_regclass('ticketrail_outbox_id') IS NULL THEN
+    IF to_regclass(installed_in || '.ticketrail_outbox_id') IS NULL THEN
         -- Without a cache: a later row must never get a lower number.
         CREATE SEQUENCE ticketrail_outbox_id CACHE 1;
     END IF;

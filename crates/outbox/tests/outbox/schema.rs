@@ -163,3 +163,23 @@ async fn the_owner_can_repair_an_outbox_that_an_administrator_has_upgraded() {
     let said = install(&shop, &["--database-url", &url]);
     assert!(said.contains("is repaired"), "{said}");
 }
+
+#[tokio::test]
+async fn a_table_that_is_moved_to_another_schema_keeps_its_shards_and_its_users_triggers() {
+    let shop = Shop::open("4").await;
+    shop.change(
+        "CREATE TABLE seen (id bigint); \
+         CREATE FUNCTION see() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO seen VALUES (NEW.id); RETURN NULL; END'; \
+         CREATE TRIGGER see AFTER UPDATE ON ticketrail_outbox FOR EACH ROW EXECUTE FUNCTION see(); \
+         CREATE SCHEMA shop; ALTER TABLE ticketrail_outbox SET SCHEMA shop; SET search_path = shop",
+    )
+    .await;
+    let url = format!("{} options='-c search_path=shop,public'", shop.database.config());
+    for done in ["is repaired, with shards: 4", "already exists"] {
+        let said = install(&shop, &["--database-url", &url]);
+        assert!(said.contains(done), "{said}");
+    }
+    shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect("a row");
+    assert_eq!(shop.number("SELECT count(*) FROM public.seen").await, 1);
+    assert_eq!(shop.number("SELECT count(*) FROM public.ticketrail_outbox_id WHERE is_called").await, 0);
+}
