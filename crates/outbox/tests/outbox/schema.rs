@@ -165,12 +165,13 @@ async fn the_owner_can_repair_an_outbox_that_an_administrator_has_upgraded() {
 }
 
 #[tokio::test]
-async fn a_table_that_is_moved_to_another_schema_keeps_its_shards_and_its_users_triggers() {
+async fn a_table_that_is_moved_to_another_schema_keeps_its_parts_and_its_users_triggers() {
     let shop = Shop::open("4").await;
     shop.change(
         "CREATE TABLE seen (id bigint); \
          CREATE FUNCTION see() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO seen VALUES (NEW.id); RETURN NULL; END'; \
          CREATE TRIGGER see AFTER UPDATE ON ticketrail_outbox FOR EACH ROW EXECUTE FUNCTION see(); \
+         SELECT setval('ticketrail_outbox_id', 50); INSERT INTO ticketrail_outbox_home VALUES (true, 'c', 'n', 's'); \
          CREATE SCHEMA shop; ALTER TABLE ticketrail_outbox SET SCHEMA shop; SET search_path = shop",
     )
     .await;
@@ -181,5 +182,17 @@ async fn a_table_that_is_moved_to_another_schema_keeps_its_shards_and_its_users_
     }
     shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect("a row");
     assert_eq!(shop.number("SELECT count(*) FROM public.seen").await, 1);
-    assert_eq!(shop.number("SELECT count(*) FROM public.ticketrail_outbox_id WHERE is_called").await, 0);
+    assert_eq!(shop.number("SELECT max(id) FROM ticketrail_outbox").await, 51);
+    assert_eq!(shop.number("SELECT count(*) FROM shop.ticketrail_outbox_home").await, 1);
+    assert_eq!(shop.number("SELECT count(*) FROM pg_proc WHERE proname = 'ticketrail_outbox_shards'").await, 1);
+}
+
+#[tokio::test]
+async fn the_shards_change_in_the_tables_schema_when_another_is_first_on_the_path() {
+    let shop = Shop::open("1").await;
+    shop.change("CREATE SCHEMA shop").await;
+    let url = format!("{} options='-c search_path=shop,public'", shop.database.config());
+    install(&shop, &["--database-url", &url, "--shards", "4"]);
+    assert_eq!(shop.number("SELECT public.ticketrail_outbox_shards()::bigint").await, 4);
+    assert_eq!(shop.number("SELECT count(*) FROM pg_proc WHERE pronamespace = 'shop'::regnamespace").await, 0);
 }

@@ -20,6 +20,7 @@ DECLARE
     strays name[];
     moved_from regnamespace;
     stray name;
+    part text;
     shards int;
     failure text := 'ticketrail_outbox_id may be behind the rows of ticketrail_outbox: ';
 BEGIN
@@ -127,6 +128,21 @@ BEGIN
     END LOOP;
     LOCK TABLE ticketrail_outbox IN SHARE ROW EXCLUSIVE MODE;
 
+    -- The parts that a moved table has left behind follow it, with their values and grants, unless another outbox now uses them.
+    IF moved_from IS NOT NULL AND to_regclass(moved_from || '.ticketrail_outbox') IS NULL THEN
+        FOREACH part IN ARRAY ARRAY['id', 'renumbered', 'home'] LOOP
+            IF to_regclass(installed_in || '.ticketrail_outbox_' || part) IS NULL THEN
+                EXECUTE format('ALTER TABLE IF EXISTS %s.ticketrail_outbox_%s SET SCHEMA %s', moved_from, part, installed_in);
+            END IF;
+        END LOOP;
+        FOREACH part IN ARRAY ARRAY['shards', 'catch_up', 'insert', 'commit'] LOOP
+            BEGIN
+                EXECUTE format('ALTER FUNCTION %s.ticketrail_outbox_%s() SET SCHEMA %s', moved_from, part, installed_in);
+            EXCEPTION WHEN undefined_function OR duplicate_function THEN
+            END;
+        END LOOP;
+    END IF;
+
     -- Only what waits, however many old rows there are.
     CREATE INDEX IF NOT EXISTS ticketrail_outbox_waiting ON ticketrail_outbox (shard, id) WHERE published_at IS NULL AND error IS NULL;
     CREATE INDEX IF NOT EXISTS ticketrail_outbox_refused ON ticketrail_outbox (id) WHERE error IS NOT NULL;
@@ -148,6 +164,7 @@ BEGIN
     IF to_regclass(installed_in || '.ticketrail_outbox_id') IS NULL THEN
         -- Without a cache: a later row must never get a lower number.
         CREATE SEQUENCE ticketrail_outbox_id CACHE 1;
+        PERFORM setval('ticketrail_outbox_id', pg_sequence_last_value(to_regclass(moved_from || '.ticketrail_outbox_id')));
     END IF;
 
     -- Moves the sequence past the rows, for any role. Returns its new value, or NULL if it was not behind.
