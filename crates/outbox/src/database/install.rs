@@ -56,6 +56,12 @@ async fn is_current(transaction: &Transaction<'_>) -> Result<bool, Error> {
 /// Divides the outbox into another number of shards. An aggregate belongs to one shard, and so do its rows that wait: their order
 /// stays.
 async fn divide(transaction: &mut Transaction<'_>, shards: i32) -> Result<(), Error> {
+    let is_moved = "SELECT EXISTS (SELECT FROM pg_trigger JOIN pg_proc ON pg_proc.oid = tgfoid JOIN pg_class ON pg_class.oid = tgrelid \
+                    WHERE tgrelid = 'ticketrail_outbox'::regclass AND tgname = 'ticketrail_outbox_insert' AND pronamespace <> relnamespace)";
+    if transaction.one(is_moved, &[]).await?.try_get(0)? {
+        let got = "one whose functions are in another schema; install it as the owner of all its parts".to_owned();
+        return Err(Error::Config { expected: "a whole outbox before its shards change", got });
+    }
     nobody_works(transaction).await?;
     transaction.be_patient();
     // The trigger calls the function in the table's schema, and a relay the first one on its search path.

@@ -196,3 +196,32 @@ async fn the_shards_change_in_the_tables_schema_when_another_is_first_on_the_pat
     assert_eq!(shop.number("SELECT public.ticketrail_outbox_shards()::bigint").await, 4);
     assert_eq!(shop.number("SELECT count(*) FROM pg_proc WHERE pronamespace = 'shop'::regnamespace").await, 0);
 }
+
+#[tokio::test]
+async fn a_home_that_stays_behind_beside_a_view_follows_the_table_and_its_functions() {
+    let shop = Shop::open("1").await;
+    shop.change(
+        "INSERT INTO ticketrail_outbox_home VALUES (true, 'c', 'n', 's'); \
+         CREATE SCHEMA shop; ALTER TABLE ticketrail_outbox SET SCHEMA shop; \
+         ALTER FUNCTION ticketrail_outbox_insert SET SCHEMA shop; ALTER FUNCTION ticketrail_outbox_commit SET SCHEMA shop; \
+         CREATE VIEW ticketrail_outbox AS TABLE shop.ticketrail_outbox",
+    )
+    .await;
+    let url = format!("{} options='-c search_path=shop,public'", shop.database.config());
+    install(&shop, &["--database-url", &url]);
+    assert_eq!(shop.number("SELECT count(*) FROM shop.ticketrail_outbox_home").await, 1);
+}
+
+#[tokio::test]
+async fn the_shards_of_a_moved_table_do_not_change_until_its_parts_have_followed_it() {
+    let shop = Shop::open("1").await;
+    shop.change(
+        "CREATE ROLE mover; CREATE SCHEMA shop AUTHORIZATION mover; GRANT ALL ON SCHEMA public TO mover; \
+         ALTER TABLE ticketrail_outbox SET SCHEMA shop; ALTER TABLE shop.ticketrail_outbox OWNER TO mover; \
+         ALTER FUNCTION ticketrail_outbox_shards OWNER TO mover; GRANT ALL ON ticketrail_outbox_home TO mover",
+    )
+    .await;
+    let url = format!("{} options='-c search_path=shop,public -c role=mover'", shop.database.config());
+    let (_, said) = shop.refused(&["install", "--database-url", &url, "--shards", "2"]);
+    assert!(said.contains("functions are in another schema"), "{said}");
+}

@@ -15,7 +15,7 @@ DECLARE
     commit_is_off boolean;
     always_locks boolean;
     is_in_place boolean;
-    is_whole boolean;
+    is_whole boolean := false;
     moved_to bigint;
     owner regrole;
     -- The triggers that still call functions in the schema that the table was moved from, and that schema.
@@ -32,6 +32,11 @@ BEGIN
     PERFORM FROM pg_trigger LIMIT 1;
     SELECT (pg_identify_object('pg_class'::regclass, to_regclass('ticketrail_outbox'), 0)).schema INTO installed_in;
     IF installed_in IS NOT NULL THEN
+        -- A part on the path whose schema has no outbox was left behind when the table was moved.
+        SELECT min(place) INTO moved_from FROM (
+            SELECT relnamespace FROM pg_class WHERE oid IN (to_regclass('ticketrail_outbox_home'), to_regclass('ticketrail_outbox_id'))
+            UNION SELECT pronamespace FROM pg_proc WHERE oid = to_regprocedure('ticketrail_outbox_shards()')) AS places (place)
+            WHERE NOT EXISTS (SELECT FROM pg_class WHERE relnamespace = place AND relname = 'ticketrail_outbox' AND relkind IN ('r', 'p'));
         -- The checks must not find the parts of another outbox.
         PERFORM set_config('search_path', installed_in || ', pg_temp', true);
         SELECT strpos(prosrc, 'TG_NARGS') = 0 INTO always_locks FROM pg_proc WHERE oid = to_regprocedure('ticketrail_outbox_insert()');
@@ -51,7 +56,8 @@ BEGIN
             AND (proname = 'ticketrail_outbox_insert' OR has_table_privilege(proowner, to_regclass('ticketrail_outbox'), 'UPDATE'))
             AND oid IN (to_regprocedure('ticketrail_outbox_catch_up()'), to_regprocedure('ticketrail_outbox_insert()'),
                 to_regprocedure('ticketrail_outbox_commit()'));
-    SELECT array_agg(tgname), min(pronamespace) INTO strays, moved_from FROM pg_trigger JOIN pg_proc ON pg_proc.oid = tgfoid
+    SELECT array_agg(tgname), coalesce(min(pronamespace), moved_from) INTO strays, moved_from
+        FROM pg_trigger JOIN pg_proc ON pg_proc.oid = tgfoid
         WHERE tgrelid = to_regclass('ticketrail_outbox') AND pronamespace <> to_regnamespace(installed_in)
             AND tgname IN ('ticketrail_outbox_insert', 'ticketrail_outbox_defer', 'ticketrail_outbox_order');
     -- A restore can bring rows back without their sequence.
@@ -60,13 +66,15 @@ BEGIN
     END IF;
     failure := 'ticketrail_outbox is not upgraded: ';
 
-    is_whole := is_in_place AND strays IS NULL
-        AND num_nulls(to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_renumbered'),
+    IF num_nulls(to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_renumbered'),
             to_regclass('ticketrail_outbox_home'), to_regprocedure('ticketrail_outbox_shards()'),
             to_regclass('ticketrail_outbox_waiting'), to_regclass('ticketrail_outbox_refused'),
             to_regclass('ticketrail_outbox_held_up'), to_regclass('ticketrail_outbox_published')) = 0
         AND (SELECT count(*) FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox')
-            AND tgname IN ('ticketrail_outbox_insert', 'ticketrail_outbox_defer', 'ticketrail_outbox_order')) = 3;
+            AND tgname IN ('ticketrail_outbox_insert', 'ticketrail_outbox_defer', 'ticketrail_outbox_order')) = 3
+    THEN
+        is_whole := is_in_place AND strays IS NULL;
+    END IF;
     -- \`rail outbox install\` reports this.
     PERFORM set_config('ticketrail.outbox_install', CASE WHEN is_whole AND moved_to IS NULL THEN 'whole' ELSE 'repaired' END, true);
     -- A whole outbox needs no privilege, and blocks no writer.
@@ -126,20 +134,22 @@ BEGIN
         DROP TRIGGER ticketrail_outbox_insert ON ticketrail_outbox;
     END IF;
     FOREACH stray IN ARRAY coalesce(strays, '{}') LOOP
-        EXECUTE format('DROP TRIGGER IF EXISTS %I ON ticketrail_outbox', stray);
+        EXECUTE 'DROP TRIGGER IF EXISTS ' || stray || ' ON ticketrail_outbox';
     END LOOP;
     LOCK TABLE ticketrail_outbox IN SHARE ROW EXCLUSIVE MODE;
 
     -- The parts that a moved table has left behind follow it, with their values and grants, unless another outbox now uses them.
-    IF moved_from IS NOT NULL AND to_regclass(moved_from || '.ticketrail_outbox') IS NULL THEN
+    IF moved_from IS NOT NULL
+        AND NOT EXISTS (SELECT FROM pg_class WHERE relnamespace = moved_from AND relname = 'ticketrail_outbox' AND relkind IN ('r', 'p'))
+    THEN
         FOREACH part IN ARRAY ARRAY['id', 'renumbered', 'home'] LOOP
             IF to_regclass(installed_in || '.ticketrail_outbox_' || part) IS NULL THEN
-                EXECUTE format('ALTER TABLE IF EXISTS %s.ticketrail_outbox_%s SET SCHEMA %s', moved_from, part, installed_in);
+                EXECUTE 'ALTER TABLE IF EXISTS ' || moved_from || '.ticketrail_outbox_' || part || ' SET SCHEMA ' || installed_in;
             END IF;
         END LOOP;
         FOREACH part IN ARRAY ARRAY['shards', 'catch_up', 'insert', 'commit'] LOOP
             BEGIN
-                EXECUTE format('ALTER FUNCTION %s.ticketrail_outbox_%s() SET SCHEMA %s', moved_from, part, installed_in);
+                EXECUTE 'ALTER FUNCTION ' || moved_from || '.ticketrail_outbox_' || part || '() SET SCHEMA ' || installed_in;
             EXCEPTION WHEN undefined_function OR duplicate_function THEN
             END;
         END LOOP;
@@ -158,8 +168,8 @@ BEGIN
         IF to_regprocedure(moved_from || '.ticketrail_outbox_shards()') IS NULL THEN
             CREATE FUNCTION ticketrail_outbox_shards() RETURNS int LANGUAGE sql IMMUTABLE AS 'SELECT 1';
         ELSE
-            EXECUTE format('SELECT %s.ticketrail_outbox_shards()', moved_from) INTO shards;
-            EXECUTE format('CREATE FUNCTION ticketrail_outbox_shards() RETURNS int LANGUAGE sql IMMUTABLE AS %L', 'SELECT ' || shards);
+            EXECUTE 'SELECT ' || moved_from || '.ticketrail_outbox_shards()' INTO shards;
+            EXECUTE 'CREATE FUNCTION ticketrail_outbox_shards() RETURNS int LANGUAGE sql IMMUTABLE AS ' || quote_literal('SELECT ' || shards);
         END IF;
     END IF;
 
@@ -329,9 +339,12 @@ BEGIN
         AND pg_get_userbyid(relowner) <> current_user AND has_schema_privilege(relowner, relnamespace, 'USAGE');
     IF FOUND THEN
         BEGIN
-            EXECUTE format('ALTER SEQUENCE ticketrail_outbox_id OWNER TO %1$s; ALTER SEQUENCE ticketrail_outbox_renumbered OWNER TO %1$s;
-                ALTER FUNCTION ticketrail_outbox_shards() OWNER TO %1$s; ALTER FUNCTION ticketrail_outbox_catch_up() OWNER TO %1$s;
-                ALTER FUNCTION ticketrail_outbox_insert() OWNER TO %1$s; ALTER FUNCTION ticketrail_outbox_commit() OWNER TO %1$s', owner);
+            FOREACH part IN ARRAY ARRAY['id', 'renumbered'] LOOP
+                EXECUTE 'ALTER SEQUENCE ticketrail_outbox_' || part || ' OWNER TO ' || owner;
+            END LOOP;
+            FOREACH part IN ARRAY ARRAY['shards', 'catch_up', 'insert', 'commit'] LOOP
+                EXECUTE 'ALTER FUNCTION ticketrail_outbox_' || part || '() OWNER TO ' || owner;
+            END LOOP;
         EXCEPTION WHEN insufficient_privilege THEN
         END;
     END IF;
