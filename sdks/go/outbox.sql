@@ -37,8 +37,9 @@ BEGIN
             WHERE NOT EXISTS (SELECT FROM pg_class WHERE relnamespace = place AND relname = 'ticketrail_outbox' AND relkind IN ('r', 'p'));
         -- The checks must not find the parts of another outbox.
         PERFORM set_config('search_path', installed_in || ', pg_temp', true);
-        SELECT strpos(prosrc, 'TG_NARGS') = 0 INTO always_locks FROM pg_proc WHERE oid = to_regprocedure('ticketrail_outbox_insert()');
     END IF;
+    SELECT strpos(prosrc, 'TG_NARGS') = 0 INTO always_locks FROM pg_proc
+        WHERE oid = to_regprocedure(coalesce(installed_in, quote_ident(current_schema())) || '.ticketrail_outbox_insert()');
     SELECT tgnargs = 0 INTO call_is_on FROM pg_trigger
         WHERE tgrelid = to_regclass('ticketrail_outbox') AND tgname = 'ticketrail_outbox_insert';
     SELECT tgqual IS NOT NULL INTO commit_is_off FROM pg_trigger

@@ -225,3 +225,13 @@ async fn the_shards_of_a_moved_table_do_not_change_until_its_parts_have_followed
     let (_, said) = shop.refused(&["install", "--database-url", &url, "--shards", "2"]);
     assert!(said.contains("functions are in another schema"), "{said}");
 }
+
+#[tokio::test]
+async fn the_outbox_of_a_release_keeps_its_locks_when_its_table_is_dropped_and_made_again() {
+    let shop = Shop::open("1").await;
+    shop.change("DROP SCHEMA public CASCADE; CREATE SCHEMA public").await;
+    shop.change(RELEASED).await;
+    shop.change("DROP TABLE ticketrail_outbox").await;
+    let said = install(&shop, &[]);
+    assert!(said.contains("is created") && said.contains("at the call"), "{said}");
+}
