@@ -37,16 +37,26 @@ impl<'a> Validate<'a> {
     /// those before it had been made.
     ///
     /// # Errors
-    /// As for every read; also if a permission or a quota does not suffice, a fence is lost, or there are more than 10,000 changes. A server of
+    /// As for every read; also if a permission or a quota does not suffice, or if there are more than 10,000 changes. A server of
     /// 0.1.0 refuses with [`Code::Unimplemented`](crate::Code::Unimplemented).
     pub async fn plan(&self, plan: Plan) -> Result<Vec<(usize, Refusal)>, Error> {
-        plan.check_format(self.client).await?;
-        let request =
-            v1::ValidateChangesRequest { namespace: self.client.namespace().to_owned(), changes: plan.changes };
+        let request = self.request(plan).await?;
+        self.client.reading().read(|| request.clone(), admin_service::VALIDATE_CHANGES).await.map(refused)
+    }
+
+    /// Like [`Validate::plan`], but also checks the client's [fences](Client::fenced) if they cover one of the changes.
+    ///
+    /// # Errors
+    /// As that call; also if such a fence is lost.
+    pub async fn fenced_plan(&self, plan: Plan) -> Result<Vec<(usize, Refusal)>, Error> {
+        let request = self.request(plan).await?;
         let fenced = self.client.changing().explained(admin_service::VALIDATE_CHANGES);
-        let answer = self.client.reading().read(|| request.clone(), fenced).await?;
-        let read = |it: v1::RefusedChange| (it.index as usize, Refusal::from_item(it.error.unwrap_or_default()));
-        Ok(answer.refused.into_iter().map(read).collect())
+        self.client.reading().read(|| request.clone(), fenced).await.map(refused)
+    }
+
+    async fn request(&self, plan: Plan) -> Result<v1::ValidateChangesRequest, Error> {
+        plan.check_format(self.client).await?;
+        Ok(v1::ValidateChangesRequest { namespace: self.client.namespace().to_owned(), changes: plan.changes })
     }
 
     /// Whether [`Admin::create_queue_with`](crate::Admin::create_queue_with) would succeed.
@@ -101,4 +111,9 @@ impl<'a> Validate<'a> {
         };
         self.client.reading().read(|| request.clone(), admin_service::SET_NAMESPACE).await.map(drop)
     }
+}
+
+fn refused(answer: v1::ValidateChangesResponse) -> Vec<(usize, Refusal)> {
+    let read = |it: v1::RefusedChange| (it.index as usize, Refusal::from_item(it.error.unwrap_or_default()));
+    answer.refused.into_iter().map(read).collect()
 }

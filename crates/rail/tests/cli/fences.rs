@@ -49,6 +49,7 @@ async fn an_operator_whose_fence_is_lost_changes_no_message() {
     let held = nightly.acquire().ttl(DEADLINE).await.expect("the singleton");
     let file = "{queues: {orders: {}, reports: {}, added: {}}}";
     let fence = format!("nightly:{lost}");
+    server.rail_with(&["apply", "-f", "-", "--prune", "--dry-run", "--fence", &fence], file).ends(0);
     let refused = server.rail_with(&["apply", "-f", "-", "--prune", "--yes", "--fence", &fence], file);
     assert!(refused.ends(5).stderr.contains("nothing was changed"));
     for tidying in ["topic subscribe news extra", "topic unsubscribe news extra", "schedule delete spare --yes"] {
