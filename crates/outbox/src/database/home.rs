@@ -64,10 +64,12 @@ impl Database {
     /// the server can become a replica while the connection lasts. Returns whether rows wait in shards that are gone.
     pub(super) async fn check_post(&self, transaction: &Transaction<'_>) -> Result<bool, Error> {
         let Some(Post { here, shards: expected, was_seen: _ }) = &self.post else { return Ok(false) };
+        // PostgreSQL locks the tables in the order of `FROM`. An install also locks the outbox first.
         let sql = format!(
             "SELECT cluster, namespace, singleton, ticketrail_outbox_shards(), current_setting('transaction_read_only')::bool, \
-             (SELECT id FROM ticketrail_outbox WHERE {WAITS} AND shard >= {expected} ORDER BY shard, id LIMIT 1) IS NOT NULL \
-             FROM ticketrail_outbox_home"
+             orphan IS NOT NULL \
+             FROM (SELECT (SELECT id FROM ticketrail_outbox WHERE {WAITS} AND shard >= {expected} ORDER BY shard, id LIMIT 1)) \
+             AS orphans (orphan), ticketrail_outbox_home"
         );
         let Some(row) = transaction.query(&sql, &[]).await?.pop() else {
             let [cluster, namespace, singleton] = ["(none)"; 3].map(str::to_owned);

@@ -67,12 +67,12 @@ async fn divide(transaction: &mut Transaction<'_>, shards: i32) -> Result<(), Er
     // The trigger calls the function in the table's schema, and a relay the first one on its search path.
     let sql = format!(
         "LOCK TABLE ticketrail_outbox IN SHARE ROW EXCLUSIVE MODE; \
-         DO $$ DECLARE home regnamespace; BEGIN \
-             FOR home IN SELECT relnamespace FROM pg_class WHERE oid = 'ticketrail_outbox'::regclass \
+         DO $$ DECLARE place regnamespace; BEGIN \
+             FOR place IN SELECT relnamespace FROM pg_class WHERE oid = 'ticketrail_outbox'::regclass \
                  UNION SELECT pronamespace FROM pg_proc WHERE oid = to_regprocedure('ticketrail_outbox_shards()') \
              LOOP \
                  EXECUTE format('CREATE OR REPLACE FUNCTION %s.ticketrail_outbox_shards() RETURNS int LANGUAGE sql IMMUTABLE \
-                     AS ''SELECT {shards}''', home); \
+                     AS ''SELECT {shards}''', place); \
              END LOOP; \
          END $$; \
          UPDATE ticketrail_outbox SET shard = {} WHERE published_at IS NULL",

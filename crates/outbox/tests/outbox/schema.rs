@@ -1,5 +1,7 @@
 //! `rail outbox install` on a database that has some of the outbox already.
 
+use ticketrail_poll::until_async;
+
 use crate::shop::{ROW, Shop, by_aggregate};
 
 pub(crate) const RELEASED: &str = include_str!("../../../../cluster-tests/fixtures/schemas/outbox-0.3.0.sql");
@@ -234,4 +236,17 @@ async fn the_outbox_of_a_release_keeps_its_locks_when_its_table_is_dropped_and_m
     shop.change("DROP TABLE ticketrail_outbox").await;
     let said = install(&shop, &[]);
     assert!(said.contains("is created") && said.contains("at the call"), "{said}");
+}
+
+#[tokio::test]
+async fn a_relay_that_waits_for_an_install_does_not_hold_the_home() {
+    let shop = Shop::open("1").await;
+    let _relay = shop.relay("1m", &["--probe", "0"]);
+    shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect("a row");
+    shop.all_is_published().await;
+    shop.change("BEGIN; LOCK TABLE ticketrail_outbox").await;
+    let waiting = "SELECT count(*) FROM pg_locks WHERE NOT granted AND relation = 'ticketrail_outbox'::regclass";
+    until_async("the relay waits", async || shop.number(waiting).await > 0).await;
+    let home = shop.look.batch_execute("LOCK TABLE ticketrail_outbox_home NOWAIT; COMMIT").await;
+    assert!(home.is_ok(), "{home:?}");
 }
