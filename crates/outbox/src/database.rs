@@ -3,6 +3,7 @@
 mod home;
 mod install;
 pub(crate) mod locks;
+mod misplaced;
 mod resend;
 mod status;
 mod waiting;

@@ -6,6 +6,7 @@ DO $install$
 DECLARE
     callers_path text := current_setting('search_path');
     installed_in text;
+    functions name[] := '{ticketrail_outbox_shards, ticketrail_outbox_catch_up, ticketrail_outbox_insert, ticketrail_outbox_commit}';
     -- Whether a transaction locks an aggregate when it writes the row, and not only at its commit. NULL keeps that as it is, since
     -- programs of 0.3.0 and earlier may rely on such a lock. `rail outbox install --locks` sets it.
     locks_at_call boolean := NULL;
@@ -15,7 +16,12 @@ DECLARE
     is_in_place boolean;
     is_whole boolean := false;
     moved_to bigint;
-    owner regrole;
+    -- The owners of the table and of its parts.
+    owners regrole[];
+    is_owner boolean;
+    -- The table's owner, if it can own the parts too. The functions need their owner's privileges on the table and the sequences.
+    heir regrole;
+    shut_out regrole;
     -- The triggers that still call functions in the schema that the table was moved from, and that schema.
     strays name[];
     moved_from regnamespace;
@@ -23,7 +29,7 @@ DECLARE
     part text;
     shards int;
     failure text := 'ticketrail_outbox_id may be behind the rows of ticketrail_outbox: ';
-BEGIN
+BEGIN <<install>> BEGIN
     -- Two programs that do this at one time do it one after the other.
     PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'));
     -- Opening a table makes this session see what the other one has created.
@@ -49,10 +55,18 @@ BEGIN
         OR (installed_in IS NOT NULL AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox')
             AND tgname IN ('ticketrail_outbox_defer', 'ticketrail_outbox_order'))));
 
-    -- In a renamed or copied schema, the functions look for the table in the old one. A new owner may shut them out.
-    SELECT count(*) = 3 INTO is_in_place FROM pg_proc, unnest(proconfig) AS setting
-        WHERE starts_with(setting, 'search_path=' || installed_in || ',')
-            AND (proname = 'ticketrail_outbox_insert' OR has_table_privilege(proowner, to_regclass('ticketrail_outbox'), 'UPDATE'))
+    owners := ARRAY(SELECT relowner FROM pg_class WHERE oid IN (to_regclass('ticketrail_outbox'),
+            to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_renumbered'))
+        UNION SELECT proowner FROM pg_proc WHERE pronamespace = to_regnamespace(installed_in) AND proname = ANY (functions));
+    is_owner := NOT EXISTS (SELECT FROM unnest(owners) AS owner WHERE NOT pg_has_role(owner, 'USAGE'));
+    SELECT relowner INTO heir FROM pg_class WHERE oid = to_regclass('ticketrail_outbox')
+        AND has_schema_privilege(relowner, relnamespace, 'USAGE')
+        AND (has_schema_privilege(relowner, relnamespace, 'CREATE') OR current_setting('is_superuser')::boolean);
+
+    -- In a renamed or copied schema, the functions look for the table in the old one.
+    SELECT count(*) = 3 AND NOT (is_owner AND heir IS NOT NULL AND cardinality(owners) > 1) INTO is_in_place
+        FROM pg_proc, unnest(proconfig) AS setting
+        WHERE starts_with(setting, 'search_path=' || installed_in || ',') AND has_schema_privilege(proowner, pronamespace, 'USAGE')
             AND oid IN (to_regprocedure('ticketrail_outbox_catch_up()'), to_regprocedure('ticketrail_outbox_insert()'),
                 to_regprocedure('ticketrail_outbox_commit()'));
     SELECT array_agg(tgname), coalesce(min(pronamespace), moved_from) INTO strays, moved_from
@@ -79,7 +93,7 @@ BEGIN
     -- A whole outbox needs no privilege, and blocks no writer.
     IF is_whole AND call_is_on = locks_at_call AND commit_is_off = locks_at_call AND NOT always_locks THEN
         PERFORM set_config('search_path', callers_path, true);
-        RETURN;
+        EXIT install;
     END IF;
 
     IF installed_in IS NULL THEN
@@ -119,6 +133,11 @@ BEGIN
             autovacuum_vacuum_scale_factor = 0.01
         );
         installed_in := quote_ident(current_schema());
+        heir := quote_ident(current_user);
+    -- A role that cannot finish must not make writers wait for its lock.
+    ELSIF NOT (is_owner AND has_schema_privilege(to_regnamespace(installed_in), 'CREATE')) THEN
+        RAISE insufficient_privilege USING MESSAGE = 'expected a role that may create in schema ' || installed_in
+            || ' and has the privileges of ' || array_to_string(owners, ' and ') || ', but got ' || current_user;
     END IF;
 
     -- The functions keep this path. Your own triggers may need the caller's schemas. The functions run as their owner, so a
@@ -146,9 +165,9 @@ BEGIN
                 EXECUTE 'ALTER TABLE IF EXISTS ' || moved_from || '.ticketrail_outbox_' || part || ' SET SCHEMA ' || installed_in;
             END IF;
         END LOOP;
-        FOREACH part IN ARRAY ARRAY['shards', 'catch_up', 'insert', 'commit'] LOOP
+        FOREACH part IN ARRAY functions LOOP
             BEGIN
-                EXECUTE 'ALTER FUNCTION ' || moved_from || '.ticketrail_outbox_' || part || '() SET SCHEMA ' || installed_in;
+                EXECUTE 'ALTER FUNCTION ' || moved_from || '.' || part || '() SET SCHEMA ' || installed_in;
             EXCEPTION WHEN undefined_function OR duplicate_function THEN
             END;
         END LOOP;
@@ -333,20 +352,13 @@ BEGIN
     EXCEPTION WHEN duplicate_object THEN
     END;
 
-    -- After an administrator's install, the table's owner must still be able to replace these.
-    SELECT relowner INTO owner FROM pg_class WHERE oid = 'ticketrail_outbox'::regclass
-        AND pg_get_userbyid(relowner) <> current_user AND has_schema_privilege(relowner, relnamespace, 'USAGE');
-    IF FOUND THEN
-        BEGIN
-            FOREACH part IN ARRAY ARRAY['id', 'renumbered'] LOOP
-                EXECUTE 'ALTER SEQUENCE ticketrail_outbox_' || part || ' OWNER TO ' || owner;
-            END LOOP;
-            FOREACH part IN ARRAY ARRAY['shards', 'catch_up', 'insert', 'commit'] LOOP
-                EXECUTE 'ALTER FUNCTION ticketrail_outbox_' || part || '() OWNER TO ' || owner;
-            END LOOP;
-        EXCEPTION WHEN insufficient_privilege THEN
-        END;
-    END IF;
+    FOR part IN SELECT 'SEQUENCE ' || relname FROM pg_class
+            WHERE oid IN (to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_renumbered')) AND relowner <> heir
+        UNION SELECT 'FUNCTION ' || proname || '()' FROM pg_proc
+            WHERE pronamespace = to_regnamespace(installed_in) AND proname = ANY (functions) AND proowner <> heir
+    LOOP
+        EXECUTE 'ALTER ' || part || ' OWNER TO ' || heir;
+    END LOOP;
 
     PERFORM ticketrail_outbox_catch_up();
     PERFORM set_config('search_path', callers_path, true);
@@ -358,5 +370,20 @@ EXCEPTION WHEN insufficient_privilege OR read_only_sql_transaction OR lock_not_a
     -- The outbox of an earlier release still works.
     RAISE WARNING USING MESSAGE = failure || SQLERRM,
         HINT = 'Run `rail outbox install` as its owner, without a timeout.';
+END install;
+
+    -- However the install has ended, it reports no success while writes fail, as they can after a change of the table's owner.
+    SELECT proowner INTO shut_out FROM pg_trigger JOIN pg_proc ON pg_proc.oid = tgfoid
+            JOIN pg_class AS ids ON relnamespace = pronamespace AND relname = 'ticketrail_outbox_id' AND relkind = 'S'
+        WHERE tgrelid = to_regclass('ticketrail_outbox') AND prosecdef AND tgqual IS NULL
+            AND tgname IN ('ticketrail_outbox_insert', 'ticketrail_outbox_defer')
+            AND NOT (has_schema_privilege(proowner, pronamespace, 'USAGE') AND has_sequence_privilege(proowner, ids.oid, 'USAGE, UPDATE')
+                AND (tgname = 'ticketrail_outbox_insert'
+                    OR has_table_privilege(proowner, tgrelid, 'SELECT') AND has_table_privilege(proowner, tgrelid, 'UPDATE')));
+    IF FOUND THEN
+        RAISE insufficient_privilege USING MESSAGE = 'writes to ticketrail_outbox fail, because its functions run as ' || shut_out
+            || ', which lacks privileges on the table, its sequence or their schema; install it as a superuser, or as a role that '
+            || 'inherits from ' || shut_out || ' and from the owner of the table';
+    END IF;
 END
 $install$;

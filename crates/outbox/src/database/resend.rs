@@ -56,10 +56,10 @@ async fn age(transaction: &Transaction<'_>, since: SystemTime) -> Result<Duratio
 /// table has a row for every id that was ever drawn, and not given up at a commit.
 async fn may_be_purged(transaction: &Transaction<'_>, since: SystemTime) -> Result<bool, Error> {
     let sql = "SELECT CASE WHEN EXISTS (SELECT FROM ticketrail_outbox WHERE published_at < $1) THEN false \
-               WHEN has_sequence_privilege(ids, 'SELECT, USAGE') \
+               WHEN has_sequence_privilege(ids, 'SELECT, USAGE') AND has_sequence_privilege(given_up, 'SELECT, USAGE') IS NOT FALSE \
                THEN (SELECT count(*) FROM ticketrail_outbox) <> coalesce(pg_sequence_last_value(ids), 0) \
-               - coalesce(pg_sequence_last_value(to_regclass('ticketrail_outbox_renumbered')), 0) \
-               ELSE true END FROM to_regclass('ticketrail_outbox_id') AS ids";
+               - coalesce(pg_sequence_last_value(given_up), 0) \
+               ELSE true END FROM to_regclass('ticketrail_outbox_id') AS ids, to_regclass('ticketrail_outbox_renumbered') AS given_up";
     Ok(transaction.one(sql, &[(&since, Type::TIMESTAMPTZ)]).await?.try_get(0)?)
 }
 

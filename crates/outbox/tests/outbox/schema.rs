@@ -250,3 +250,71 @@ async fn a_relay_that_waits_for_an_install_does_not_hold_the_home() {
     let home = shop.look.batch_execute("LOCK TABLE ticketrail_outbox_home NOWAIT; COMMIT").await;
     assert!(home.is_ok(), "{home:?}");
 }
+
+#[tokio::test]
+async fn rows_that_are_restored_from_an_outbox_with_fewer_shards_arrive_first_and_once() {
+    let shop = Shop::open("4").await;
+    let rows = "INSERT INTO ticketrail_outbox (queue, aggregate, body) SELECT 'orders', $1 || n, $2 FROM generate_series(1, $3) AS n";
+    // More than a relay moves in one transaction.
+    shop.look.execute(rows, &[&"early-", &"1", &10_500]).await.expect("rows");
+    shop.look.execute(rows, &[&"o-", &"1", &20]).await.expect("rows");
+    shop.change("UPDATE ticketrail_outbox SET shard = 0").await;
+    shop.look.execute(rows, &[&"o-", &"2", &20]).await.expect("rows");
+    let _relay = shop.relay("1m", &[]);
+    until_async("all is published", async || shop.status()["waiting"] == 0).await;
+    let arrived = shop.drain("orders").await;
+    assert_eq!(arrived.len(), 10_540);
+    for (aggregate, bodies) in by_aggregate(&arrived).iter().filter(|(aggregate, _)| aggregate.starts_with("o-")) {
+        assert_eq!(*bodies, ["1", "2"], "{aggregate}");
+    }
+}
+
+#[tokio::test]
+async fn a_role_that_may_not_upgrade_the_outbox_waits_for_no_writer() {
+    let shop = Shop::open("1").await;
+    shop.change("DROP SCHEMA public CASCADE; CREATE SCHEMA public").await;
+    shop.change(RELEASED).await;
+    shop.change("CREATE ROLE app; GRANT ALL ON SCHEMA public TO app; GRANT ALL ON ALL TABLES IN SCHEMA public TO app")
+        .await;
+    shop.change("BEGIN").await;
+    shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect("a row");
+    let url = format!("{} options='-c role=app'", shop.database.config());
+    let (code, said) = shop.start(&mut shop.command(&["install", "--database-url", &url])).ended().await;
+    assert!(code == Some(0) && said.contains("may not upgrade it"), "{code:?}: {said}");
+}
+
+#[tokio::test]
+async fn the_parts_follow_the_tables_to_a_new_owner_or_the_install_fails() {
+    let shop = Shop::open("1").await;
+    let [seller, buyer] =
+        ["seller", "buyer"].map(|role| format!("{} options='-c role={role}'", shop.database.config()));
+    shop.change("CREATE ROLE seller; CREATE ROLE buyer").await;
+    for also in [
+        "",
+        "GRANT UPDATE ON ticketrail_outbox TO seller",
+        "ALTER SEQUENCE ticketrail_outbox_id OWNER TO buyer; GRANT ALL ON ticketrail_outbox TO seller",
+        "GRANT ALL ON ticketrail_outbox TO seller; REVOKE ALL ON SCHEMA public FROM seller",
+    ] {
+        shop.change("DROP SCHEMA public CASCADE; CREATE SCHEMA public; GRANT ALL ON SCHEMA public TO seller, buyer")
+            .await;
+        install(&shop, &["--database-url", &seller]);
+        shop.change("ALTER TABLE ticketrail_outbox OWNER TO buyer; ALTER TABLE ticketrail_outbox_home OWNER TO buyer")
+            .await;
+        shop.change(also).await;
+        let (_, said) = shop.refused(&["install", "--database-url", &buyer]);
+        assert!(said.contains("functions run as seller"), "{said}");
+        shop.change("GRANT buyer TO seller").await;
+        assert!(install(&shop, &["--database-url", &seller]).contains("is repaired"));
+        shop.change("REVOKE buyer FROM seller").await;
+        shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect("a row");
+    }
+}
+
+#[tokio::test]
+async fn the_owners_repair_waits_for_no_reader_of_the_sequence() {
+    let shop = Shop::open("1").await;
+    shop.change("DROP INDEX ticketrail_outbox_waiting").await;
+    shop.change("BEGIN; SELECT last_value FROM ticketrail_outbox_id").await;
+    let (code, said) = shop.start(&mut shop.command(&["install"])).ended().await;
+    assert!(code == Some(0) && said.contains("is repaired"), "{code:?}: {said}");
+}
