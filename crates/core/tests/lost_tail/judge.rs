@@ -26,7 +26,7 @@ pub(super) enum Rule {
     /// No saga completes unasked without an optional step that a lost cluster has refunded.
     RefundIsSeen,
     /// Where all workers have inboxes and answer, no operator is asked for proof, unless a payment depends on an optional step without
-    /// an undo, or the first step is the pivot, and a signal.
+    /// an undo, or the first step is the pivot, and goes to no worker.
     InboxesSuffice,
     /// Each saga ends, and completes exactly if its order has shipped.
     EndsAsInLedger,
@@ -37,9 +37,9 @@ impl Story {
         self.definition.steps.iter().any(|step| step.name == name)
     }
 
-    /// Its signal could overtake a cancel that has yet to be resent, and no inbox can say otherwise.
-    fn begins_with_signal_pivot(&self) -> bool {
-        self.definition.steps.first().is_some_and(|step| step.signal && step.pivot)
+    /// Its signal or its resent start could overtake a cancel that has yet to be resent, and no inbox can say otherwise.
+    fn passes_pivot_without_worker(&self) -> bool {
+        self.definition.steps.first().is_some_and(|step| step.pivot && step.queue.is_empty())
     }
 
     /// Whether an earlier step chooses between the two ways to pay.
@@ -79,7 +79,7 @@ impl Story {
         let can_prove = inboxes == Inboxes::All
             && !self.has_later_faults
             && !self.has_step(QUOTE)
-            && !self.begins_with_signal_pivot();
+            && !self.passes_pivot_without_worker();
         let rules = [
             (Rule::ShippedIsPaid, !has_shipped || is_paid),
             (Rule::ChargedOnce, payments <= 1 && self.accounts().all(|(_, account)| account.charges <= 1)),

@@ -22,8 +22,8 @@ use self::story::Story;
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
-/// Always played: an operator is asked to vouch while an undo has begun, or a fallback is charged.
-const RARE_SEEDS: [u64; 2] = [39_820, 84_138];
+/// Always played: an operator is asked to vouch while an undo has begun, a fallback is charged, or a resent start is at its pivot.
+const RARE_SEEDS: [u64; 3] = [39_820, 84_138, 6_753];
 
 /// Which workers have an inbox.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
