@@ -15,6 +15,7 @@ use ticketrail_conninfo::Conninfo;
 use tokio_postgres::types::Type;
 
 use self::home::Post;
+pub(crate) use self::misplaced::Searches;
 pub(crate) use self::status::COUNTED;
 use crate::Error;
 use crate::encoding::Encoding;

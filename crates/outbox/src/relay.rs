@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, sleep_until, timeout};
 
-use crate::database::Database;
+use crate::database::{Database, Searches};
 use crate::encoding::shown;
 use crate::parked::Parked;
 use crate::pass::{Pass, Verdict, without_place};
@@ -192,11 +192,12 @@ impl Relay {
 
     /// Works on all shards.
     async fn work(self: &Arc<Self>, shards: i16, stopped: &watch::Receiver<bool>) -> Result<(), Error> {
-        let mut working = JoinSet::new();
+        let (mut working, searches) = (JoinSet::new(), Arc::new(Searches::default()));
         for number in 0..shards {
             let name = if shards == 1 { self.singleton.clone() } else { format!("{}.{number}", self.singleton) };
-            let (relay, stopped) = (Arc::clone(self), stopped.clone());
-            working.spawn(Shard { relay, number, shards, name, stopped, has_worked: AtomicBool::new(false) }.run());
+            let (relay, stopped, searches) = (Arc::clone(self), stopped.clone(), Arc::clone(&searches));
+            let has_worked = AtomicBool::new(false);
+            working.spawn(Shard { relay, number, shards, name, stopped, searches, has_worked }.run());
         }
         // The first one that gives up ends the others: they are dropped, and each next holder finds what has arrived.
         while let Some(ended) = working.join_next().await {
@@ -283,6 +284,7 @@ struct Shard {
     /// The singleton.
     name: String,
     stopped: watch::Receiver<bool>,
+    searches: Arc<Searches>,
     /// Whether it has sent or looked for rows before. Then everything was right at that time.
     has_worked: AtomicBool,
 }
@@ -453,6 +455,7 @@ impl Shard {
         };
         let sent = shift.database.known(sent).await?;
         self.mark(&mut shift, sent).await?;
+        self.searches.join(database).await?;
         let mut stopped = self.stopped.clone();
         loop {
             let begun = Instant::now();

@@ -57,8 +57,7 @@ impl Database {
         let sql = "UPDATE ticketrail_outbox_home SET cluster = $1 WHERE cluster = $2";
         transaction.execute(sql, &[(&cluster, Type::TEXT), (&former.unwrap_or_default(), Type::TEXT)]).await?;
         self.check_post(&transaction).await?;
-        transaction.commit().await?;
-        self.move_misplaced(shards).await
+        transaction.commit().await
     }
 
     /// Makes sure that the home and the shards are as this relay knows them, and that it can still mark rows: behind a pooler,

@@ -29,6 +29,14 @@ impl Database {
         left_out: &[Destination],
         parked: &[i64],
     ) -> Result<Vec<Row>, Error> {
+        if let Some(rows) = self.read_pass(shard, left_out, parked).await? {
+            return Ok(rows);
+        }
+        self.move_misplaced().await.map(|()| Vec::new())
+    }
+
+    /// `None` if one of the rows is [misplaced](super::misplaced).
+    async fn read_pass(&self, shard: i16, left_out: &[Destination], parked: &[i64]) -> Result<Option<Vec<Row>>, Error> {
         let transaction = self.begin().await?;
         if self.check_post(&transaction).await? {
             self.adopt(&transaction, shard).await?;
@@ -36,19 +44,24 @@ impl Database {
         if self.encoding == Encoding::Other {
             transaction.run("SAVEPOINT pass").await?;
         }
-        let columns = Row::columns(|text| self.encoding.converted(text));
+        let flagged = |columns: String| format!("{columns}, {}", self.is_misplaced());
+        let columns = flagged(Row::columns(|text| self.encoding.converted(text)));
         match first(&transaction, &columns, shard, left_out, parked, PASS).await {
             Err(error) if self.encoding == Encoding::Other && untranslatable(&error).is_some() => {}
             rows => {
                 let rows = rows?;
                 transaction.commit().await?;
-                return decode(rows).await;
+                return if has_misplaced(&rows)? { Ok(None) } else { decode(rows).await.map(Some) };
             }
         }
         transaction.run("ROLLBACK TO pass").await?;
-        let columns = Row::columns(|text| self.encoding.stored(text));
+        let columns = flagged(Row::columns(|text| self.encoding.stored(text)));
         let stored = first(&transaction, &columns, shard, left_out, parked, CAREFUL_PASS).await?;
-        let rows = self.convert(&transaction, decode(stored).await?.into()).await?;
+        let rows = if has_misplaced(&stored)? {
+            None
+        } else {
+            Some(self.convert(&transaction, decode(stored).await?.into()).await?)
+        };
         transaction.commit().await.map(|()| rows)
     }
 
@@ -109,6 +122,11 @@ impl Database {
         }
         Ok(rows)
     }
+}
+
+/// Whether the last column of any row says that it is misplaced.
+fn has_misplaced(rows: &[tokio_postgres::Row]) -> Result<bool, Error> {
+    rows.iter().try_fold(false, |found, row| Ok(found || row.try_get(row.len() - 1)?))
 }
 
 /// Decodes the rows of a pass. Even one can take longer than the singleton's lease, which the runtime must renew meanwhile.

@@ -270,6 +270,19 @@ async fn rows_that_are_restored_from_an_outbox_with_fewer_shards_arrive_first_an
 }
 
 #[tokio::test]
+async fn a_running_relay_moves_misplaced_rows_before_it_sends_them() {
+    let shop = Shop::open("4").await;
+    let rows = "INSERT INTO ticketrail_outbox (queue, aggregate, body) SELECT 'orders', 'o-' || n, '' FROM generate_series(1, 20) AS n";
+    let _relay = shop.relay("1m", &[]);
+    shop.change(rows).await;
+    until_async("every shard has worked", async || shop.status()["waiting"] == 0).await;
+    shop.change(&format!("{rows}; UPDATE ticketrail_outbox SET shard = 0 WHERE published_at IS NULL")).await;
+    until_async("all is published", async || shop.status()["waiting"] == 0).await;
+    assert_eq!(shop.number("SELECT count(DISTINCT (aggregate, shard)) FROM ticketrail_outbox").await, 20);
+    assert_eq!(shop.drain("orders").await.len(), 40);
+}
+
+#[tokio::test]
 async fn a_role_that_may_not_upgrade_the_outbox_waits_for_no_writer() {
     let shop = Shop::open("1").await;
     shop.change("DROP SCHEMA public CASCADE; CREATE SCHEMA public").await;
@@ -292,6 +305,7 @@ async fn the_parts_follow_the_tables_to_a_new_owner_or_the_install_fails() {
     for also in [
         "",
         "GRANT UPDATE ON ticketrail_outbox TO seller",
+        "ALTER SEQUENCE ticketrail_outbox_renumbered OWNER TO buyer; GRANT ALL ON ticketrail_outbox TO seller",
         "ALTER SEQUENCE ticketrail_outbox_id OWNER TO buyer; GRANT ALL ON ticketrail_outbox TO seller",
         "GRANT ALL ON ticketrail_outbox TO seller; REVOKE ALL ON SCHEMA public FROM seller",
     ] {

@@ -23,6 +23,7 @@ DECLARE
     is_owner boolean;
     -- The table's owner, if it can own the parts too. The functions need their owner's privileges on the table and the sequences.
     heir regrole;
+    hands_over boolean;
     shut_out regrole;
     -- The triggers that still call functions in the schema that the table was moved from, and that schema.
     strays name[];
@@ -63,11 +64,12 @@ BEGIN <<install>> BEGIN
     is_owner := NOT EXISTS (SELECT FROM unnest(owners) AS owner WHERE NOT pg_has_role(owner, 'USAGE'));
     SELECT relowner INTO heir FROM pg_class WHERE oid = to_regclass('ticketrail_outbox')
         AND has_schema_privilege(relowner, relnamespace, 'USAGE')
-        AND (has_schema_privilege(relowner, relnamespace, 'CREATE') OR current_setting('is_superuser')::boolean);
+        AND (has_schema_privilege(relowner, relnamespace, 'CREATE') OR current_setting('is_superuser')::boolean)
+        AND pg_has_role(relowner, CASE WHEN current_setting('server_version_num')::int < 160000 THEN 'MEMBER' ELSE 'SET' END);
+    hands_over := is_owner AND heir IS NOT NULL AND cardinality(owners) > 1;
 
     -- In a renamed or copied schema, the functions look for the table in the old one.
-    SELECT count(*) = 3 AND NOT (is_owner AND heir IS NOT NULL AND cardinality(owners) > 1) INTO is_in_place
-        FROM pg_proc, unnest(proconfig) AS setting
+    SELECT count(*) = 3 INTO is_in_place FROM pg_proc, unnest(proconfig) AS setting
         WHERE starts_with(setting, 'search_path=' || installed_in || ',') AND has_schema_privilege(proowner, pronamespace, 'USAGE')
             AND oid IN (to_regprocedure('ticketrail_outbox_catch_up()'), to_regprocedure('ticketrail_outbox_insert()'),
                 to_regprocedure('ticketrail_outbox_commit()'));
@@ -77,7 +79,13 @@ BEGIN <<install>> BEGIN
             AND tgname IN ('ticketrail_outbox_insert', 'ticketrail_outbox_defer', 'ticketrail_outbox_order');
     -- A restore can bring rows back without their sequence.
     IF is_in_place AND to_regclass('ticketrail_outbox_id') IS NOT NULL THEN
-        moved_to := ticketrail_outbox_catch_up();
+        BEGIN
+            moved_to := ticketrail_outbox_catch_up();
+        EXCEPTION WHEN insufficient_privilege THEN
+            IF NOT hands_over THEN
+                RAISE;
+            END IF;
+        END;
     END IF;
     failure := 'ticketrail_outbox is not upgraded: ';
 
@@ -88,7 +96,7 @@ BEGIN <<install>> BEGIN
         AND (SELECT count(*) FROM pg_trigger WHERE tgrelid = to_regclass('ticketrail_outbox')
             AND tgname IN ('ticketrail_outbox_insert', 'ticketrail_outbox_defer', 'ticketrail_outbox_order')) = 3
     THEN
-        is_whole := is_in_place AND strays IS NULL;
+        is_whole := is_in_place AND strays IS NULL AND NOT hands_over;
     END IF;
     -- \`rail outbox install\` reports this.
     PERFORM set_config('ticketrail.outbox_install', CASE WHEN is_whole AND moved_to IS NULL THEN 'whole' ELSE 'repaired' END, true);
@@ -376,7 +384,8 @@ END install;
 
     -- However the install has ended, it reports no success while writes fail, as they can after a change of the table's owner.
     SELECT proowner INTO shut_out FROM pg_trigger JOIN pg_proc ON pg_proc.oid = tgfoid
-            JOIN pg_class AS ids ON relnamespace = pronamespace AND relname = 'ticketrail_outbox_id' AND relkind = 'S'
+            JOIN pg_class AS ids ON relnamespace = pronamespace AND relkind = 'S'
+                AND (relname = 'ticketrail_outbox_id' OR relname = 'ticketrail_outbox_renumbered' AND tgname = 'ticketrail_outbox_defer')
         WHERE tgrelid = to_regclass('ticketrail_outbox') AND prosecdef AND tgqual IS NULL
             AND tgname IN ('ticketrail_outbox_insert', 'ticketrail_outbox_defer')
             AND NOT (has_schema_privilege(proowner, pronamespace, 'USAGE') AND has_sequence_privilege(proowner, ids.oid, 'USAGE, UPDATE')
@@ -384,8 +393,8 @@ END install;
                     OR has_table_privilege(proowner, tgrelid, 'SELECT') AND has_table_privilege(proowner, tgrelid, 'UPDATE')));
     IF FOUND THEN
         RAISE insufficient_privilege USING MESSAGE = 'writes to ticketrail_outbox fail, because its functions run as ' || shut_out
-            || ', which lacks privileges on the table, its sequence or their schema; install it as a superuser, or as a role that '
-            || 'inherits from ' || shut_out || ' and from the owner of the table';
+            || ', which lacks privileges on the table, its two sequences or their schema; grant them to ' || shut_out
+            || ', or let the owner of the table create in its schema and install as a role that inherits from both';
     END IF;
 END
 $install$;
