@@ -29,14 +29,16 @@ impl Database {
         left_out: &[Destination],
         parked: &[i64],
     ) -> Result<Vec<Row>, Error> {
-        if let Some(rows) = self.read_pass(shard, left_out, parked).await? {
+        let (rows, is_cut) = self.read_pass(shard, left_out, parked).await?;
+        if !is_cut {
             return Ok(rows);
         }
-        self.move_misplaced().await.map(|()| Vec::new())
+        self.move_misplaced().await?;
+        self.read_pass(shard, left_out, parked).await.map(|(rows, _)| rows)
     }
 
-    /// `None` if one of the rows is [misplaced](super::misplaced).
-    async fn read_pass(&self, shard: i16, left_out: &[Destination], parked: &[i64]) -> Result<Option<Vec<Row>>, Error> {
+    /// The rows before the first [misplaced](super::misplaced) one, and whether there is one.
+    async fn read_pass(&self, shard: i16, left_out: &[Destination], parked: &[i64]) -> Result<(Vec<Row>, bool), Error> {
         let transaction = self.begin().await?;
         if self.check_post(&transaction).await? {
             self.adopt(&transaction, shard).await?;
@@ -49,20 +51,17 @@ impl Database {
         match first(&transaction, &columns, shard, left_out, parked, PASS).await {
             Err(error) if self.encoding == Encoding::Other && untranslatable(&error).is_some() => {}
             rows => {
-                let rows = rows?;
+                let (rows, is_cut) = before_misplaced(rows?)?;
                 transaction.commit().await?;
-                return if has_misplaced(&rows)? { Ok(None) } else { decode(rows).await.map(Some) };
+                return Ok((decode(rows).await?, is_cut));
             }
         }
         transaction.run("ROLLBACK TO pass").await?;
         let columns = flagged(Row::columns(|text| self.encoding.stored(text)));
         let stored = first(&transaction, &columns, shard, left_out, parked, CAREFUL_PASS).await?;
-        let rows = if has_misplaced(&stored)? {
-            None
-        } else {
-            Some(self.convert(&transaction, decode(stored).await?.into()).await?)
-        };
-        transaction.commit().await.map(|()| rows)
+        let (stored, is_cut) = before_misplaced(stored)?;
+        let rows = self.convert(&transaction, decode(stored).await?.into()).await?;
+        transaction.commit().await.map(|()| (rows, is_cut))
     }
 
     /// The highest id that waits in these shards. It costs one round trip and one step in an index.
@@ -124,9 +123,15 @@ impl Database {
     }
 }
 
-/// Whether the last column of any row says that it is misplaced.
-fn has_misplaced(rows: &[tokio_postgres::Row]) -> Result<bool, Error> {
-    rows.iter().try_fold(false, |found, row| Ok(found || row.try_get(row.len() - 1)?))
+/// Cuts `rows` at the first whose last column says that it is misplaced, and returns whether it has.
+fn before_misplaced(mut rows: Vec<tokio_postgres::Row>) -> Result<(Vec<tokio_postgres::Row>, bool), Error> {
+    for (at, row) in rows.iter().enumerate() {
+        if row.try_get(row.len() - 1)? {
+            rows.truncate(at);
+            return Ok((rows, true));
+        }
+    }
+    Ok((rows, false))
 }
 
 /// Decodes the rows of a pass. Even one can take longer than the singleton's lease, which the runtime must renew meanwhile.

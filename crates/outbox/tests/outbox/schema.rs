@@ -332,3 +332,31 @@ async fn the_owners_repair_waits_for_no_reader_of_the_sequence() {
     let (code, said) = shop.start(&mut shop.command(&["install"])).ended().await;
     assert!(code == Some(0) && said.contains("is repaired"), "{code:?}: {said}");
 }
+
+#[tokio::test]
+async fn an_outbox_whose_rows_are_hidden_from_its_functions_locks_at_the_call() {
+    let shop = Shop::open("1").await;
+    shop.change("CREATE ROLE keeper; DROP SCHEMA public CASCADE; CREATE SCHEMA public AUTHORIZATION keeper").await;
+    install(&shop, &["--database-url", &format!("{} options='-c role=keeper'", shop.database.config())]);
+    for (security, locks) in [("ENABLE", 0), ("FORCE", 1)] {
+        shop.change(&format!("ALTER TABLE ticketrail_outbox {security} ROW LEVEL SECURITY")).await;
+        shop.change("BEGIN").await;
+        shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect("a row");
+        assert_eq!(shop.number("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'").await, locks);
+        shop.change("COMMIT").await;
+    }
+}
+
+#[tokio::test]
+async fn the_parts_of_a_new_outbox_belong_to_the_role_that_an_event_trigger_gives_its_table_to() {
+    let shop = Shop::open("1").await;
+    shop.change(
+        "CREATE ROLE team; DROP SCHEMA public CASCADE; CREATE SCHEMA public AUTHORIZATION team; \
+         CREATE FUNCTION give() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN ALTER TABLE ticketrail_outbox OWNER TO team; END'; \
+         CREATE EVENT TRIGGER give ON ddl_command_end WHEN TAG IN ('CREATE TABLE') EXECUTE FUNCTION give()",
+    )
+    .await;
+    install(&shop, &[]);
+    let theirs = "SELECT count(*) FROM pg_proc WHERE starts_with(proname, 'ticketrail') AND proowner = 'team'::regrole";
+    assert_eq!(shop.number(theirs).await, 4);
+}

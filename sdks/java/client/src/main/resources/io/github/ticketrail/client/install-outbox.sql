@@ -141,7 +141,8 @@ BEGIN <<install>> BEGIN
             autovacuum_vacuum_scale_factor = 0.01
         );
         installed_in := quote_ident(current_schema());
-        heir := quote_ident(current_user);
+        -- An event trigger may have given it to another role.
+        SELECT relowner INTO heir FROM pg_class WHERE oid = to_regclass(installed_in || '.ticketrail_outbox');
     -- A role that cannot finish must not make writers wait for its lock.
     ELSIF NOT (is_owner AND has_schema_privilege(to_regnamespace(installed_in), 'CREATE')) THEN
         RAISE insufficient_privilege USING MESSAGE = 'expected a role that may create in schema ' || installed_in
@@ -232,7 +233,8 @@ BEGIN <<install>> BEGIN
     AS $function$
     BEGIN
         -- The trigger has an argument if the commit takes this lock. So a table that is restored alone still takes one of the two.
-        IF TG_NARGS = 0 AND NEW.aggregate IS NOT NULL THEN
+        -- A commit cannot order rows that a policy hides from it.
+        IF (TG_NARGS = 0 OR row_security_active(TG_RELID)) AND NEW.aggregate IS NOT NULL THEN
             PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'), hashtext(NEW.aggregate));
         END IF;
         NEW.id := nextval('ticketrail_outbox_id');
