@@ -142,7 +142,8 @@ BEGIN <<install>> BEGIN
         );
         installed_in := quote_ident(current_schema());
         -- An event trigger may have given it to another role.
-        SELECT relowner INTO heir FROM pg_class WHERE oid = to_regclass(installed_in || '.ticketrail_outbox');
+        SELECT relowner INTO heir FROM pg_class WHERE oid = to_regclass(installed_in || '.ticketrail_outbox')
+            AND has_schema_privilege(relowner, relnamespace, 'USAGE') AND has_schema_privilege(relowner, relnamespace, 'CREATE');
     -- A role that cannot finish must not make writers wait for its lock.
     ELSIF NOT (is_owner AND has_schema_privilege(to_regnamespace(installed_in), 'CREATE')) THEN
         RAISE insufficient_privilege USING MESSAGE = 'expected a role that may create in schema ' || installed_in
@@ -234,7 +235,7 @@ BEGIN <<install>> BEGIN
     BEGIN
         -- The trigger has an argument if the commit takes this lock. So a table that is restored alone still takes one of the two.
         -- A commit cannot order rows that a policy hides from it.
-        IF (TG_NARGS = 0 OR row_security_active(TG_RELID)) AND NEW.aggregate IS NOT NULL THEN
+        IF (TG_NARGS = 0 OR row_security_active(coalesce(pg_partition_root(TG_RELID), TG_RELID))) AND NEW.aggregate IS NOT NULL THEN
             PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'), hashtext(NEW.aggregate));
         END IF;
         NEW.id := nextval('ticketrail_outbox_id');
@@ -275,6 +276,10 @@ BEGIN <<install>> BEGIN
         new_ids bigint[];
         changed int;
     BEGIN
+        -- Under a policy, the call has taken the lock.
+        IF row_security_active(coalesce(pg_partition_root(TG_RELID), TG_RELID)) THEN
+            RETURN NULL;
+        END IF;
         IF TG_OP = 'INSERT' THEN
             IF noted = 0 THEN
                 IF own IS NULL THEN
