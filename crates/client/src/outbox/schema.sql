@@ -232,10 +232,14 @@ BEGIN <<install>> BEGIN
         -- So that your service needs only the right to insert rows, and finds the sequence from any schema.
         SECURITY DEFINER SET search_path FROM CURRENT
     AS $function$
+    DECLARE
+        outbox oid := coalesce(pg_partition_root(TG_RELID), TG_RELID);
     BEGIN
         -- The trigger has an argument if the commit takes this lock. So a table that is restored alone still takes one of the two.
-        -- A commit cannot order rows that a policy hides from it.
-        IF (TG_NARGS = 0 OR row_security_active(coalesce(pg_partition_root(TG_RELID), TG_RELID))) AND NEW.aggregate IS NOT NULL THEN
+        -- A commit cannot order rows that a policy hides from it. A forced one may apply only then: a cascade suspends it.
+        IF NEW.aggregate IS NOT NULL AND (TG_NARGS = 0 OR row_security_active(outbox)
+            OR (SELECT relrowsecurity AND relforcerowsecurity FROM pg_class WHERE oid = outbox))
+        THEN
             PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'), hashtext(NEW.aggregate));
         END IF;
         NEW.id := nextval('ticketrail_outbox_id');

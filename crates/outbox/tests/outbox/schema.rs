@@ -345,6 +345,11 @@ async fn an_outbox_whose_rows_are_hidden_from_its_functions_locks_at_the_call() 
         assert_eq!(shop.number("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'").await, locks);
         shop.change("COMMIT").await;
     }
+    // The policy may apply again at the commit.
+    shop.change("ALTER ROLE keeper BYPASSRLS; BEGIN").await;
+    shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect("a row");
+    assert_eq!(shop.number("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'").await, 1);
+    shop.change("ALTER ROLE keeper NOBYPASSRLS; COMMIT").await;
     // The commit changes no row, so a policy on changes cannot refuse it.
     shop.change("CREATE POLICY readers ON ticketrail_outbox USING (true) WITH CHECK (false)").await;
     shop.look.execute(ROW, &[&"orders", &"o-1", &"2"]).await.expect("a row");
