@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ticketrail_core::command::SagaStep;
-use ticketrail_core::query::{HaltCause, SagaPhase};
+use ticketrail_core::query::SagaPhase;
 
 use super::shapes::{self, PAYMENTS, QUOTE, RATE, SHIP};
 use super::shop::Account;
@@ -26,7 +26,7 @@ pub(super) enum Rule {
     /// No saga completes unasked without an optional step that a lost cluster has refunded.
     RefundIsSeen,
     /// Where all workers have inboxes and answer, no operator is asked for proof, unless a payment depends on an optional step without
-    /// an undo, or the first step is the pivot, and goes to no worker.
+    /// an undo, or the saga has reached its pivot with nothing to ask a worker.
     InboxesSuffice,
     /// Each saga ends, and completes exactly if its order has shipped.
     EndsAsInLedger,
@@ -35,11 +35,6 @@ pub(super) enum Rule {
 impl Story {
     fn has_step(&self, name: &str) -> bool {
         self.definition.steps.iter().any(|step| step.name == name)
-    }
-
-    /// Its signal or its resent start could overtake a cancel that has yet to be resent, and no inbox can say otherwise.
-    fn passes_pivot_without_worker(&self) -> bool {
-        self.definition.steps.first().is_some_and(|step| step.pivot && step.queue.is_empty())
     }
 
     /// Whether an earlier step chooses between the two ways to pay.
@@ -76,10 +71,7 @@ impl Story {
                 step.optional || account.stands()
             }
         });
-        let can_prove = inboxes == Inboxes::All
-            && !self.has_later_faults
-            && !self.has_step(QUOTE)
-            && !self.passes_pivot_without_worker();
+        let can_prove = inboxes == Inboxes::All && !self.has_later_faults && !self.has_step(QUOTE);
         let rules = [
             (Rule::ShippedIsPaid, !has_shipped || is_paid),
             (Rule::ChargedOnce, payments <= 1 && self.accounts().all(|(_, account)| account.charges <= 1)),
@@ -87,7 +79,7 @@ impl Story {
             (Rule::CancelHolds, !(self.is_cancelled && has_shipped)),
             (Rule::CommittedOnce, receipts.iter().collect::<BTreeSet<_>>().len() == receipts.len()),
             (Rule::RefundIsSeen, !(self.has_lost_refund && phase == SagaPhase::Completed && self.lookups.is_empty())),
-            (Rule::InboxesSuffice, !(can_prove && self.lookups.contains(&HaltCause::Unproven))),
+            (Rule::InboxesSuffice, !(can_prove && self.has_needed_proof)),
             (Rule::EndsAsInLedger, phase == if has_shipped { SagaPhase::Completed } else { SagaPhase::Compensated }),
         ];
         self.broken.extend(rules.into_iter().filter(|(_, holds)| !holds).map(|(rule, _)| rule));

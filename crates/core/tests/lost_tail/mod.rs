@@ -22,8 +22,9 @@ use self::story::Story;
 
 type Outcome<T> = Result<T, Box<dyn std::error::Error>>;
 
-/// Always played: an operator is asked to vouch while an undo has begun, a fallback is charged, or a resent start is at its pivot.
-const RARE_SEEDS: [u64; 3] = [39_820, 84_138, 6_753];
+/// Always played: an operator is asked to vouch while an undo has begun, a fallback is charged, or a saga is at its pivot with no
+/// step to check, at its start or later.
+const RARE_SEEDS: [u64; 4] = [39_820, 84_138, 6_753, 1_381];
 
 /// Which workers have an inbox.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

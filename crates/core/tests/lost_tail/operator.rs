@@ -15,6 +15,7 @@ impl Story {
         let stuck = saga.current.iter().filter(|step| step.state == SagaStepState::Stuck);
         let Some(step) = stuck.max_by_key(|step| step.restored) else { return Ok(()) };
         let cause = saga.halted_by.filter(|_| step.restored);
+        self.has_needed_proof |= cause == Some(HaltCause::Unproven) && !self.has_nothing_to_ask(&saga, &step.name);
         let goes_on = match cause {
             None | Some(HaltCause::Deadline) => true,
             Some(cause) => self.look_up(cause, &step.name),
@@ -26,6 +27,16 @@ impl Story {
             ("cancel by force", SagaVerb::Cancel(CancelSaga { force: true, ..CancelSaga::default() }))
         };
         self.cluster.change(&format!("stuck at {}, halted by {cause:?}: {what}", step.name), verb).map(drop)
+    }
+
+    /// Whether the saga is at a pivot that goes to no worker, with no answer and no step to check. It could overtake a cancel that has
+    /// yet to be resent, and no inbox can say otherwise.
+    fn has_nothing_to_ask(&self, saga: &SagaInfo, stuck_at: &str) -> bool {
+        let steps = &self.definition.steps;
+        let is_done = |name: &str| saga.steps.iter().any(|step| step.name == name && step.state == SagaStepState::Done);
+        !self.has_answer
+            && steps.iter().any(|step| step.name == stuck_at && step.pivot && step.queue.is_empty())
+            && !steps.iter().any(|step| !step.undo.is_empty() && is_done(&step.name))
     }
 
     /// Whether the ledgers say that the order is to go on.

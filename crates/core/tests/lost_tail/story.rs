@@ -44,11 +44,15 @@ pub(super) struct Story {
     pub(super) has_completed: bool,
     /// Whether a restored cluster has seen faults too.
     pub(super) has_later_faults: bool,
+    /// Whether the cluster has taken a worker's answer since the last restore.
+    pub(super) has_answer: bool,
     pub(super) is_marked: bool,
     /// Whether a lost cluster has refunded an optional step that the restored one has yet to end.
     pub(super) has_lost_refund: bool,
     /// The halts for which the runbook has sent a person to the ledgers.
     pub(super) lookups: BTreeSet<HaltCause>,
+    /// Whether that person was asked for proof that a worker could have given.
+    pub(super) has_needed_proof: bool,
     /// Whether that person had to correct a payment in the end.
     pub(super) is_corrected: bool,
     pub(super) broken: BTreeSet<Rule>,
@@ -77,9 +81,11 @@ impl Story {
             is_cancelled: false,
             has_completed: false,
             has_later_faults: false,
+            has_answer: false,
             is_marked: false,
             has_lost_refund: false,
             lookups: BTreeSet::new(),
+            has_needed_proof: false,
             is_corrected: false,
             broken: BTreeSet::new(),
         })
@@ -108,6 +114,7 @@ impl Story {
         }
         self.has_ended()?;
         self.answers.clear();
+        self.has_answer = false;
         let most = self.cluster.tail().min(self.dice.pick(&[SHORT_TAIL, usize::MAX, usize::MAX]));
         self.cluster.lose(self.dice.below(most + 1));
         let pivot = self.definition.steps.iter().find(|step| step.pivot).map(|step| &step.name);
@@ -256,6 +263,7 @@ impl Story {
         if !self.answers.is_empty() {
             let (what, commit) = self.answers.swap_remove(self.dice.below(self.answers.len()));
             let is_taken = self.cluster.play(Command::Commit(commit))?.is_ok();
+            self.has_answer |= is_taken;
             self.cluster.tell(&format!("{what}{}", if is_taken { "" } else { ", refused" }));
         }
         Ok(())
