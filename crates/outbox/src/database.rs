@@ -4,6 +4,7 @@ mod home;
 mod install;
 pub(crate) mod locks;
 mod misplaced;
+mod policies;
 mod resend;
 mod status;
 mod waiting;
@@ -16,6 +17,7 @@ use tokio_postgres::types::Type;
 
 use self::home::Post;
 pub(crate) use self::misplaced::Searches;
+use self::policies::check_policies;
 pub(crate) use self::status::COUNTED;
 use crate::Error;
 use crate::encoding::Encoding;
@@ -211,5 +213,5 @@ async fn check(transaction: &Transaction<'_>, rights: &[&str], on_home: &[&str])
             return Err(Error::Denied { role, right: lacking.join(", "), table });
         }
     }
-    Ok(())
+    check_policies(transaction, rights).await
 }

@@ -208,10 +208,26 @@ BEGIN <<install>> BEGIN
     END IF;
 
     -- Moves the sequence past the rows, for any role. Returns its new value, or NULL if it was not behind.
-    CREATE OR REPLACE FUNCTION ticketrail_outbox_catch_up() RETURNS bigint LANGUAGE sql SECURITY DEFINER SET search_path FROM CURRENT
+    CREATE OR REPLACE FUNCTION ticketrail_outbox_catch_up() RETURNS bigint LANGUAGE plpgsql SECURITY DEFINER SET search_path FROM CURRENT
+        -- So a policy that would hide rows raises an error.
+        SET row_security = off
     AS $function$
-        SELECT setval('ticketrail_outbox_id', max(id)) FROM ticketrail_outbox
-            HAVING max(id) >= (SELECT last_value + is_called::int FROM ticketrail_outbox_id)
+    DECLARE
+        last_id bigint;
+    BEGIN
+        BEGIN
+            IF row_security_active('ticketrail_outbox') THEN
+                -- Writers queue behind this lock.
+                SET LOCAL lock_timeout = '200ms';
+                ALTER TABLE ticketrail_outbox NO FORCE ROW LEVEL SECURITY;
+            END IF;
+            SELECT max(id) INTO last_id FROM ticketrail_outbox;
+            -- This undoes the block and releases its locks, but keeps the variable.
+            RAISE SQLSTATE 'TR000';
+        EXCEPTION WHEN SQLSTATE 'TR000' THEN
+        END;
+        RETURN (SELECT setval('ticketrail_outbox_id', last_id) FROM ticketrail_outbox_id WHERE last_id >= last_value + is_called::int);
+    END
     $function$;
     GRANT EXECUTE ON FUNCTION ticketrail_outbox_catch_up() TO PUBLIC;
 
@@ -234,6 +250,8 @@ BEGIN <<install>> BEGIN
     AS $function$
     DECLARE
         outbox oid := coalesce(pg_partition_root(TG_RELID), TG_RELID);
+        -- The transaction's setting with the first id that it has drawn under the lock.
+        locked_from text;
     BEGIN
         -- The trigger has an argument if the commit takes this lock. So a table that is restored alone still takes one of the two.
         -- A commit cannot order rows that a policy hides from it. A forced one may apply only then: a cascade suspends it.
@@ -241,8 +259,12 @@ BEGIN <<install>> BEGIN
             OR (SELECT relrowsecurity AND relforcerowsecurity FROM pg_class WHERE oid = outbox))
         THEN
             PERFORM pg_advisory_xact_lock(hashtext('ticketrail_outbox'), hashtext(NEW.aggregate));
+            locked_from := 'ticketrail.outbox_' || outbox || '_locked_from';
         END IF;
         NEW.id := nextval('ticketrail_outbox_id');
+        IF locked_from IS NOT NULL AND coalesce(current_setting(locked_from, true), '') = '' THEN
+            locked_from := set_config(locked_from, NEW.id::text, true);
+        END IF;
         NEW.shard := mod(abs(coalesce(hashtext(NEW.aggregate), NEW.id)), ticketrail_outbox_shards());
         -- Otherwise the relay could send a row that PostgreSQL forgets when it crashes.
         IF current_setting('synchronous_commit') = 'off' THEN
@@ -260,6 +282,7 @@ BEGIN <<install>> BEGIN
         SET enable_seqscan = off SET jit = off
     AS $function$
     DECLARE
+        outbox oid := coalesce(pg_partition_root(TG_RELID), TG_RELID);
         -- The transaction's settings hold what its rows have noted so far. The hashes of their aggregates, each as 8 hex digits and a
         -- comma, are those of all outboxes in the database, whose locks must have one order.
         hashes text := coalesce(current_setting('ticketrail.outbox_hashes', true), '');
@@ -280,9 +303,13 @@ BEGIN <<install>> BEGIN
         new_ids bigint[];
         changed int;
     BEGIN
-        -- Under a policy, the call has taken the lock.
-        IF row_security_active(coalesce(pg_partition_root(TG_RELID), TG_RELID)) THEN
+        -- The call has taken the lock.
+        IF NEW.id >= nullif(current_setting('ticketrail.outbox_' || outbox || '_locked_from', true), '')::bigint THEN
             RETURN NULL;
+        ELSIF TG_OP = 'INSERT' AND NEW.aggregate IS NOT NULL AND row_security_active(outbox) THEN
+            RAISE serialization_failure USING MESSAGE = 'cannot order the rows of ticketrail_outbox: row-level security applies to '
+                || current_user || ' at the commit, but did not at the call',
+                HINT = 'Retry the transaction. If it fails again, install the outbox as a superuser.';
         END IF;
         IF TG_OP = 'INSERT' THEN
             IF noted = 0 THEN
@@ -381,7 +408,9 @@ BEGIN <<install>> BEGIN
 
     PERFORM ticketrail_outbox_catch_up();
     PERFORM set_config('search_path', callers_path, true);
-EXCEPTION WHEN insufficient_privilege OR read_only_sql_transaction OR lock_not_available OR query_canceled OR deadlock_detected THEN
+EXCEPTION WHEN insufficient_privilege OR read_only_sql_transaction OR lock_not_available OR query_canceled OR deadlock_detected
+    OR object_in_use
+THEN
     IF num_nulls(to_regclass('ticketrail_outbox'), to_regclass('ticketrail_outbox_id'), to_regclass('ticketrail_outbox_home')) > 0 THEN
         RAISE;
     END IF;

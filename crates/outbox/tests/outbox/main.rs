@@ -3,6 +3,7 @@
 mod hosting;
 mod keys;
 mod locks;
+mod policies;
 mod resend;
 mod schema;
 mod shop;

@@ -6,7 +6,7 @@ use crate::shop::{ROW, Shop, by_aggregate};
 
 pub(crate) const RELEASED: &str = include_str!("../../../../cluster-tests/fixtures/schemas/outbox-0.3.0.sql");
 
-fn install(shop: &Shop, args: &[&str]) -> String {
+pub(crate) fn install(shop: &Shop, args: &[&str]) -> String {
     String::from_utf8(shop.outbox(&[&["install"], args].concat()).stderr).expect("text")
 }
 
@@ -331,28 +331,6 @@ async fn the_owners_repair_waits_for_no_reader_of_the_sequence() {
     shop.change("BEGIN; SELECT last_value FROM ticketrail_outbox_id").await;
     let (code, said) = shop.start(&mut shop.command(&["install"])).ended().await;
     assert!(code == Some(0) && said.contains("is repaired"), "{code:?}: {said}");
-}
-
-#[tokio::test]
-async fn an_outbox_whose_rows_are_hidden_from_its_functions_locks_at_the_call() {
-    let shop = Shop::open("1").await;
-    shop.change("CREATE ROLE keeper; DROP SCHEMA public CASCADE; CREATE SCHEMA public AUTHORIZATION keeper").await;
-    install(&shop, &["--database-url", &format!("{} options='-c role=keeper'", shop.database.config())]);
-    for (security, locks) in [("ENABLE", 0), ("FORCE", 1)] {
-        shop.change(&format!("ALTER TABLE ticketrail_outbox {security} ROW LEVEL SECURITY")).await;
-        shop.change("BEGIN").await;
-        shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect("a row");
-        assert_eq!(shop.number("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'").await, locks);
-        shop.change("COMMIT").await;
-    }
-    // The policy may apply again at the commit.
-    shop.change("ALTER ROLE keeper BYPASSRLS; BEGIN").await;
-    shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect("a row");
-    assert_eq!(shop.number("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'").await, 1);
-    shop.change("ALTER ROLE keeper NOBYPASSRLS; COMMIT").await;
-    // The commit changes no row, so a policy on changes cannot refuse it.
-    shop.change("CREATE POLICY readers ON ticketrail_outbox USING (true) WITH CHECK (false)").await;
-    shop.look.execute(ROW, &[&"orders", &"o-1", &"2"]).await.expect("a row");
 }
 
 #[tokio::test]
