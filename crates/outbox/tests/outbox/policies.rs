@@ -105,7 +105,16 @@ async fn a_role_from_which_rows_are_hidden_is_refused_until_a_policy_shows_them(
     refuses(&commands, "FOR INSERT WITH CHECK (true)").await;
     refuses(&commands, "USING (current_setting('app.admin', true) = 'on')").await;
     refuses(&commands, "USING (aggregate IS NULL OR aggregate = 'o-2')").await;
-    refuses(&commands[1..], "FOR SELECT USING (true)").await;
+    shop.change("CREATE INDEX ON ticketrail_outbox (aggregate, id)").await;
+    refuses(&commands, "USING (aggregate = 'o-2')").await;
+    shop.change("CREATE POLICY readers ON ticketrail_outbox FOR SELECT USING (true)").await;
+    refuses(&commands[1..], "FOR INSERT WITH CHECK (true)").await;
+    refuses(&commands[1..], "USING (aggregate = 'o-2')").await;
+    shop.change("DROP POLICY readers ON ticketrail_outbox").await;
+
+    shop.change("CREATE INDEX ON ticketrail_outbox (queue, id); CREATE POLICY pinned ON ticketrail_outbox USING (queue = 'orders')").await;
+    shop.outbox(&["retry", "--database-url", &keeper]);
+    shop.change("DROP POLICY pinned ON ticketrail_outbox").await;
 
     // This one shows every row, though its subquery has a filter, in a schema that the role may not use.
     shop.change(
