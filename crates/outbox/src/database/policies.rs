@@ -38,7 +38,10 @@ pub(super) async fn check_policies(transaction: &Transaction<'_>, rights: &[&str
 /// Runs a query whose only conditions are those of the policies.
 async fn explain(transaction: &Transaction<'_>, clauses: &str) -> Result<Value, Error> {
     let sql = format!("EXPLAIN (ANALYZE, TIMING off, FORMAT json) SELECT FROM ticketrail_outbox {clauses}");
-    Ok(transaction.one(&sql, &[]).await?.try_get::<_, Plan>(0)?.0)
+    // The rows of a pruned partition are not counted.
+    transaction.run("SET LOCAL enable_partition_pruning = off").await?;
+    let Plan(plan) = transaction.one(&sql, &[]).await?.try_get(0)?;
+    transaction.run("SET LOCAL enable_partition_pruning TO DEFAULT").await.map(|()| plan)
 }
 
 fn hides_rows(node: &Value) -> bool {

@@ -129,3 +129,20 @@ async fn a_role_from_which_rows_are_hidden_is_refused_until_a_policy_shows_them(
     shop.change("DELETE FROM ticketrail_outbox").await;
     shop.outbox(&["status", "--database-url", &keeper]);
 }
+
+#[tokio::test]
+async fn a_role_from_which_a_partition_is_hidden_is_refused() {
+    let shop = shop().await;
+    shop.change(
+        "SET ROLE keeper; ALTER TABLE ticketrail_outbox RENAME TO plain; \
+         CREATE TABLE ticketrail_outbox (LIKE plain INCLUDING DEFAULTS) PARTITION BY LIST (queue); DROP TABLE plain; \
+         CREATE TABLE own PARTITION OF ticketrail_outbox FOR VALUES IN ('own'); \
+         CREATE TABLE others PARTITION OF ticketrail_outbox DEFAULT; RESET ROLE",
+    )
+    .await;
+    install(&shop, &[]);
+    shop.change(&format!("{FORCE}; CREATE POLICY tenants ON ticketrail_outbox USING (queue = 'own')")).await;
+    shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect("a row");
+    let (_, said) = shop.refused(&["status", "--database-url", &url(&shop, "keeper")]);
+    assert!(said.contains("limited by row-level security"), "{said}");
+}
