@@ -4,7 +4,6 @@ It uses `Client` with `def` handlers or, given the argument `asyncio`, `AsyncCli
 """
 
 import asyncio
-import builtins
 import contextlib
 import contextvars
 import inspect
@@ -19,7 +18,7 @@ import traceback
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -90,7 +89,7 @@ def event_options(event: Json) -> Json:
 
 
 def start_options(start: Json) -> Json:
-    deadline = datetime.fromtimestamp(start["deadline_ms"] / 1_000, timezone.utc) if "deadline_ms" in start else None
+    deadline = datetime.fromtimestamp(start["deadline_ms"] / 1_000, UTC) if "deadline_ms" in start else None
     return {**pick(start, "headers", "priority"), "deadline": deadline}
 
 
@@ -220,8 +219,8 @@ class Attempt:
                 return rail.PermanentError(code, text)
             case "wrapped":
                 raise RuntimeError("charging") from rail.PermanentError(code, text)
-            case "grouped" if "ExceptionGroup" in vars(builtins):
-                raise vars(builtins)["ExceptionGroup"]("both", [rail.PermanentError(code, text), RuntimeError("no answer")])
+            case "grouped":
+                raise ExceptionGroup("both", [rail.PermanentError(code, text), RuntimeError("no answer")])
             case "caused":
                 raise RuntimeError(text) from (ConnectionRefusedError("refused") if code == "outage" else KeyError("a bug"))
             case "exit":
@@ -359,7 +358,7 @@ class Driver:
             work = repeat_async(call, times) if ASYNC else on_thread(call)
             try:
                 return {"ok": await asyncio.wait_for(work, pick(call, "cancel_ms").get("cancel"))}
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 return {"cancelled": True}
             except Exception as error:
                 return {"error": describe(error)}

@@ -3,14 +3,13 @@ from __future__ import annotations
 import enum
 import functools
 from dataclasses import dataclass, field
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from decimal import Decimal
-from typing import Literal, TypedDict
+from typing import Literal, NotRequired, TypedDict
 from uuid import UUID
 
 import pydantic
 import pytest
-from typing_extensions import NotRequired
 
 from ticketrail_client import _bodies
 from ticketrail_client.testing import run_handler
@@ -55,7 +54,7 @@ ORDER = Order(
     UUID(int=7),
     [Line("tea", 2, [Line("milk")])],
     Decimal("2.50"),
-    datetime(2026, 1, 2, tzinfo=timezone.utc),
+    datetime(2026, 1, 2, tzinfo=UTC),
     Size.SMALL,
     "pickup",
     {"city": "Köln"},
@@ -81,6 +80,7 @@ def test_a_value_comes_back_as_it_was_sent():
         (dict, b'{"a": [1]}', "", {"a": [1]}),
         (Line, b'{"item": "tea", "new": 1}', "", Line("tea")),
         (datetime, b'"2026-01-02T00:00:00Z"', "", ORDER.at),
+        (datetime, b'"2026-01-02Z"', "", ORDER.at.replace(tzinfo=None)),
         (datetime, b'"2026-01-02T00:00:00.123456789Z"', "", ORDER.at.replace(microsecond=123_456)),
         (datetime, b'"2026-01-02T00:00:00.5Z"', "", ORDER.at.replace(microsecond=500_000)),
     ],

@@ -32,9 +32,6 @@ from ticketrail_client import Commit, testing
 assert testing.run_handler(lambda body: Commit().enqueue("q", body), 1).commit[0].body == 1
 import ticketrail_client.postgres
 """
-    if sys.version_info < (3, 11):
-        # multidict needs it there.
-        program = program.replace(', "typing_extensions"', "")
     stderr = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True).stderr
     assert stderr.endswith("install ticketrail-client[postgres]\n")
 

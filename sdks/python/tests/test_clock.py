@@ -1,7 +1,7 @@
 """Tests that skip time, and the calls that need it."""
 
 import asyncio
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -70,7 +70,7 @@ def test_tomorrows_schedule_on_an_event_loop(rail_server: Server) -> None:
 def test_a_sagas_own_deadline(rail_server: Server) -> None:
     rail_server.apply('[sagas.order]\ndeadline = "1d"\nsteps = [{ name = "paid", signal = true }]')
     orders = rail_server.client().saga("order")
-    orders.start("short", {}, deadline=datetime.now(timezone.utc) + timedelta(minutes=15))
+    orders.start("short", {}, deadline=datetime.now(UTC) + timedelta(minutes=15))
     orders.start("long", {})
     rail_server.advance(timedelta(minutes=16))
     assert (orders.get("short").failure.code, orders.get("long").failure) == ("deadline", None)

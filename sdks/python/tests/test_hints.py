@@ -25,7 +25,7 @@ WRONG_CLUSTER = _pb.RpcStatus(details=[_pb.RpcDetail(type_url="/google.rpc.Error
 class Node:
     """Answers each send with its name, and records all that it gets. Without a `cluster`, it is a server of 0.2.0."""
 
-    def __init__(self, name: str, cluster: str, leader: "Node | None" = None, delay: float = 0) -> None:
+    def __init__(self, name: str, cluster: str, leader: Node | None = None, delay: float = 0) -> None:
         self.name, self.cluster, self.leader, self.delay = name, cluster, leader, delay
         self.requests: list[str] = []
         self.repeats = 0

@@ -5,13 +5,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import date
 from decimal import Decimal
-from typing import Annotated, Any, Literal, NamedTuple
+from typing import Annotated, Any, Literal, NamedTuple, TypedDict
 from uuid import UUID
 
 import pydantic
 import pytest
 from pydantic import AfterValidator, AliasChoices, AliasPath, BaseModel, BeforeValidator, Field, PlainValidator, WrapValidator
-from typing_extensions import TypedDict
 
 from ticketrail_client import _bodies
 
@@ -40,7 +39,7 @@ class Entry(TypedDict):
 
 class Tree(BaseModel):
     default: Decimal
-    children: "list[Tree]" = []
+    children: list[Tree] = []
 
 
 class Priced(BaseModel):
@@ -157,7 +156,7 @@ def test_a_model_is_validated_once_and_as_json() -> None:
         id: UUID | str
 
         @pydantic.model_validator(mode="after")
-        def subtract_fee(self) -> "Payment":
+        def subtract_fee(self) -> Payment:
             runs.append(self.amount)
             self.amount -= self.fee
             return self

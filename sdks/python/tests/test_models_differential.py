@@ -9,13 +9,12 @@ import random
 from datetime import datetime
 from decimal import Decimal
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Any, Literal, TypedDict
 from uuid import UUID
 
 import pydantic
 import pytest
 from pydantic import AfterValidator, AliasChoices, AliasPath, BaseModel, BeforeValidator, Field, StrictInt, WrapValidator
-from typing_extensions import TypedDict
 
 from ticketrail_client import _bodies
 
@@ -269,7 +268,7 @@ def test_generated_models_have_pydantics_types_and_exact_decimals() -> None:
         model, text = generator.model(2 + seed % 2)
         try:
             theirs = model.model_validate_json(text)
-        except (ValueError, TypeError, ArithmeticError):
+        except ValueError, TypeError, ArithmeticError:
             continue
         expected = described(theirs, generator.exact)
         is_rounded = expected != described(theirs, {})

@@ -3,7 +3,7 @@ import concurrent.futures
 import re
 import uuid
 from collections.abc import Callable
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import psycopg
@@ -122,11 +122,11 @@ def test_a_row_is_a_commit_with_one_part(dead_address: str) -> None:
         (lambda outbox: outbox.topic("news").publish(1, id="a\n"), "event_id: "),
         (lambda outbox: outbox.saga("order").start("o", 1, search_keys=[""]), "search_keys: "),
         (lambda outbox: outbox.queue("mail").send(1, available_at=datetime(2100, 1, 1)), "time zone"),
-        (lambda outbox: outbox.queue("mail").send(1, available_at=datetime.now(timezone.utc) + timedelta(367)), "available_at: "),
+        (lambda outbox: outbox.queue("mail").send(1, available_at=datetime.now(UTC) + timedelta(367)), "available_at: "),
         (lambda outbox: outbox.saga("order").start("", 1), "id: "),
         (lambda outbox: outbox.saga("order").start("o", 1, search_keys=["a", "b", "c", "d"]), "search_keys: "),
         (lambda outbox: outbox.saga("order").start("o", 1, deadline=datetime(2100, 1, 1)), "time zone"),
-        (lambda outbox: outbox.saga("order").start("o", 1, deadline=datetime.now(timezone.utc) + timedelta(367)), "deadline: "),
+        (lambda outbox: outbox.saga("order").start("o", 1, deadline=datetime.now(UTC) + timedelta(367)), "deadline: "),
         (lambda outbox: outbox.saga("order").signal_failure("o", "paid", "NO", "x" * 513), "text: "),
     ],
 )
@@ -185,7 +185,7 @@ def test_a_message_expires_after_its_ttl(rail_server_with_relay: Server, rail_da
 
 
 def test_a_message_has_a_delay_or_a_time(client: Client, name: str) -> None:
-    queue, now = client.queue(name), datetime.now(timezone.utc)
+    queue, now = client.queue(name), datetime.now(UTC)
     with pytest.raises(TypeError, match="either a delay or available_at"):
         queue.send(1, delay=0, available_at=now)
     queue.send(1, available_at=now + timedelta(days=1))

@@ -3,7 +3,7 @@ import contextlib
 import logging
 import subprocess
 import sys
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import partial
 
 import psycopg
@@ -233,14 +233,14 @@ def test_only_ended_calls_are_forgotten(inbox, conninfo):
 
 
 def test_an_undo_whose_record_may_have_been_pruned_is_in_doubt() -> None:
-    now = datetime.now(timezone.utc)
+    now = datetime.now(UTC)
     for days, state in ((399, "undone"), (401, "undoing")):
         record = _inbox.begin_undo(1, _inbox.or_pruned(now - timedelta(days), None, now), now)
         assert (record.state, record.result) == (state, None)
 
 
 def test_only_a_record_that_is_missing_or_has_failed_gives_way_to_what_the_saga_knows() -> None:
-    now = datetime.now(timezone.utc)
+    now = datetime.now(UTC)
     for before, known, expected in (
         (None, b"told", ("undoing", 1, b"told")),
         (None, None, ("undoing", 1, None)),

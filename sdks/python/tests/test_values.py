@@ -7,11 +7,10 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, make_dataclass
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
-from typing import Any
+from typing import Any, TypedDict
 
 import pydantic
 import pytest
-from typing_extensions import TypedDict
 
 from ticketrail_client import Call, Client, Commit, MemoryInbox, RetryError, Task, _bodies
 from ticketrail_client.testing import Server, run_handler

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
-from typing import TYPE_CHECKING
+from typing import Self, Unpack
 
 from . import _adapters, _calls, _changes, _io, _limits, _messages, _pb, _schedules, _texts, _time
 from ._aio_outbox import AsyncOutbox
@@ -18,9 +18,6 @@ from ._rows import Rows
 from ._schedules import AsyncSchedule, ScheduleInfo
 from ._settings import ClientOptions, ClientSettings, WorkerOptions
 from ._worker import AsyncWorker, plain
-
-if TYPE_CHECKING:
-    from typing_extensions import Self, Unpack
 
 
 class AsyncClient:

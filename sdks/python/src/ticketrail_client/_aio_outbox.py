@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from . import _texts
 from ._changes import EventOptions, MessageOptions, StartOptions
 from ._rows import OutboxRow, Rows
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 Insert = Callable[[OutboxRow], Awaitable[object]]
 

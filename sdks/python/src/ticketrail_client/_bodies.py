@@ -9,13 +9,11 @@ import enum
 import functools
 import json
 import math
-import re
-import types
 import typing
 from collections.abc import Callable, Iterator
 from datetime import date, datetime
 from decimal import Decimal
-from typing import Any, Protocol
+from typing import Any, NotRequired, Protocol, ReadOnly, Required
 from uuid import UUID
 
 from . import _digits, _models
@@ -64,8 +62,8 @@ def _dump_model(model: Any) -> Any:
 
 
 def _datetime(text: str) -> datetime:
-    # Python 3.10 reads neither the Z nor the fractions of other lengths that other languages write.
-    return datetime.fromisoformat(re.sub(r"\.(\d+)", lambda digits: f".{digits[1]:0<6.6}", text.replace("Z", "+00:00")))
+    # `fromisoformat` refuses a Z after a date without a time.
+    return datetime.fromisoformat(text.replace("Z", "+00:00"))
 
 
 _FROM_TEXT: dict[Any, Callable[[str], Any]] = {
@@ -165,11 +163,11 @@ def _compile(kind: Any, known: dict[Any, _Check]) -> _Check:
         return lambda value, path: float(_expect(value, path, float, int))
     if kind in (None, type(None), bool, int, str):
         return lambda value, path: _expect(value, path, kind or type(None))
-    if origin is typing.Annotated or getattr(origin, "_name", "") in ("Required", "NotRequired", "ReadOnly"):
+    if origin in (typing.Annotated, Required, NotRequired, ReadOnly):
         return _compile(args[0], known)
     if hasattr(kind, "__supertype__"):
         return _compile(kind.__supertype__, known)
-    if origin in (typing.Union, types.UnionType):
+    if origin is typing.Union:
         return functools.partial(_any_of, [_compile(arg, known) for arg in args])
     if origin is typing.Literal:
         return functools.partial(_one_of, [(choice, choice) for choice in args])
@@ -207,8 +205,8 @@ def _compile_object(kind: Any, known: dict[Any, _Check]) -> _Check:
         hints = {field.name: hints[field.name] for field in fields}
     else:
         # With postponed annotations, `__required_keys__` does not see these markers.
-        markers = {name: getattr(typing.get_origin(hint), "_name", "") for name, hint in hints.items()}
-        required = {n for n, m in markers.items() if m == "Required" or (m != "NotRequired" and n in kind.__required_keys__)}
+        markers = {name: typing.get_origin(hint) for name, hint in hints.items()}
+        required = {n for n, m in markers.items() if m is Required or (m is not NotRequired and n in kind.__required_keys__)}
     checks: dict[str, _Check] = {}
     later_checks: dict[str, _Check] = {}
 
@@ -256,7 +254,7 @@ def _distance(value: Any, decoded: Any) -> int:
         fields = decoded if isinstance(decoded, dict) else _fields(decoded)
         return len(value.keys() ^ fields.keys()) + sum(_distance(value[key], fields[key]) for key in value.keys() & fields.keys())
     if isinstance(value, list) and isinstance(decoded, list | tuple):
-        return sum(map(_distance, value, decoded))
+        return sum(map(_distance, value, decoded, strict=False))
     return int(isinstance(decoded, float) and decoded != value)
 
 

@@ -5,14 +5,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from time import monotonic
-from typing import Any, TypeVar
+from typing import Any
 
 from . import _pb, _sharing, _texts
 from ._core import Attempts, Core
 from ._errors import RefusedError, item_error
 from ._results import Cancelled, Published, SagaFailure, SagaInfo, Sent, Started, phase, with_codec
 
-T = TypeVar("T")
 _LONGEST_HOLD = 30
 
 
@@ -87,7 +86,7 @@ async def wait(core: Core, key: _pb.SagaKey, timeout: float, while_status: str |
     return await poll(ask, timeout)
 
 
-async def poll(ask: Callable[[float], Awaitable[T | None]], timeout: float) -> T | None:
+async def poll[T](ask: Callable[[float], Awaitable[T | None]], timeout: float) -> T | None:
     """Repeats a long poll until it has an answer, or the time is over. `ask` takes how long the server may hold it."""
     deadline, pause = monotonic() + timeout, 0.05
     while True:

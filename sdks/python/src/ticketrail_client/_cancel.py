@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
-import sys
 import threading
 from collections.abc import Callable, Iterator
 
@@ -44,7 +43,7 @@ def cancelling_task(job: Job) -> Iterator[None]:
         raise RetryError(CANCELLED, "the handler was cancelled") from None
     finally:
         job.cancel = outer
-        if cancelled and sys.version_info >= (3, 11):
+        if cancelled:
             task.uncancel()
 
 

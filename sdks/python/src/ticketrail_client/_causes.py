@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import builtins
 from collections.abc import Callable
 
 from ._errors import DependencyUnavailableError, NoEffectError, PermanentError, TaskError
@@ -19,9 +18,7 @@ def blame_commit(error: Exception) -> None:
 
 
 def _members(error: BaseException) -> tuple[BaseException, ...]:
-    # Before Python 3.11, groups come from a package.
-    is_group = isinstance(error, getattr(builtins, "BaseExceptionGroup", ())) or type(error).__name__ == "ExceptionGroup"
-    return tuple(getattr(error, "exceptions", ())) if is_group else ()
+    return error.exceptions if isinstance(error, BaseExceptionGroup) else ()
 
 
 def _severity(error: TaskError) -> int:

@@ -5,16 +5,12 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Mapping, MutableMapping, Sequence
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, ParamSpec, TypedDict
+from typing import TypedDict, Unpack
 
 from . import _bodies, _causes, _pb, _texts, _time, _trace
 from ._bodies import Codec
 from ._settings import check_keywords
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
-P = ParamSpec("P")
 _LONGEST_BACKOFF = 86_400
 
 
@@ -194,7 +190,7 @@ class Message:
         self.options = options
 
 
-def _encodes(add: Callable[P, Commit]) -> Callable[P, Commit]:
+def _encodes[**P](add: Callable[P, Commit]) -> Callable[P, Commit]:
     @functools.wraps(add)
     def marking(*arguments: P.args, **keywords: P.kwargs) -> Commit:
         try:

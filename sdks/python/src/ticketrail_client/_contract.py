@@ -12,7 +12,6 @@ from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
 from functools import partial
 from time import monotonic
-from typing import TypeVar
 
 from google.protobuf.message import DecodeError
 
@@ -22,8 +21,6 @@ from ._errors import PermanentError, RetryError, TaskError
 from ._handler import OUTPUT_BYTES, Function, Result, after_work
 from ._inbox import Record, Store
 from ._task import Call
-
-T = TypeVar("T")
 
 NOTHING: Result = (b"", None)
 _RESULT_BYTES = 1 << 20
@@ -133,7 +130,7 @@ async def _first_result(store: Store, call: Call, result: Result) -> Result:
     return decode((await store(call.idempotency_key, partial(_inbox.succeed, encoded))).result)
 
 
-async def limited(call: Call, until: float, handler: Callable[[], Awaitable[T]]) -> T:
+async def limited[T](call: Call, until: float, handler: Callable[[], Awaitable[T]]) -> T:
     """At `until`, the attempt fails, and the handler is told to stop. If it succeeds later, that is still recorded."""
     if monotonic() >= until:
         raise RetryError("TIMEOUT", "expected the handler to begin within the participant's timeout, but it did not")

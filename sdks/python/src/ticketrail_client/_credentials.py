@@ -10,9 +10,6 @@ import ssl
 from collections.abc import Callable
 from pathlib import Path
 from time import monotonic
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 log = logging.getLogger("ticketrail_client")
 
@@ -20,7 +17,7 @@ log = logging.getLogger("ticketrail_client")
 MAX_AGE = 1.0
 
 
-class Renewable(Generic[T]):
+class Renewable[T]:
     """A value and its source. The last value stays if the source fails: a file may be half written while it is replaced."""
 
     def __init__(self, source: Callable[[], T]) -> None:

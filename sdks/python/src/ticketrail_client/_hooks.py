@@ -7,14 +7,13 @@ import inspect
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Literal
 
 if TYPE_CHECKING:
     from ._task import Task
 
 log = logging.getLogger("ticketrail_client")
 
-T = TypeVar("T")
 Operation = Literal["send", "publish", "start", "signal", "cancel", "commit"]
 Via = Literal["direct", "outbox", "ack"]
 
@@ -112,7 +111,7 @@ class Hooks:
                 entered.enter_context(_around_send(hook, outgoing))
             yield
 
-    async def handle(self, task: Task, work: Callable[[], Awaitable[T]], encode: Callable[[object], T], depth: int = 0) -> T:
+    async def handle[T](self, task: Task, work: Callable[[], Awaitable[T]], encode: Callable[[object], T], depth: int = 0) -> T:
         """`encode` makes a result of what a hook has returned."""
         if depth == len(self._of_handlers):
             return await work()

@@ -9,7 +9,7 @@ import abc
 import threading
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Literal
 
 # How long PostgreSQL keeps the records of a saga: a month longer than the longest deadline.
@@ -111,5 +111,5 @@ class MemoryInbox(Inbox):
 
     async def _change(self, key: str, change: Change, is_async: bool) -> Record:
         with self._lock:
-            record = self._records[key] = change(self._records.get(key), datetime.now(timezone.utc))
+            record = self._records[key] = change(self._records.get(key), datetime.now(UTC))
         return record

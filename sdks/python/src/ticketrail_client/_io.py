@@ -19,11 +19,9 @@ import threading
 import weakref
 from collections.abc import Callable, Collection, Coroutine, Iterator
 from time import monotonic
-from typing import Any, TypeVar
+from typing import Any
 
 from ._dial import dial
-
-T = TypeVar("T")
 
 # Unlike epoll and kqueue, these keep nothing in the kernel that a child would share with its parent.
 if sys.platform == "win32":
@@ -174,11 +172,11 @@ def loop() -> Loop:
     return _loop
 
 
-def submit(work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
+def submit[T](work: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
     return asyncio.run_coroutine_threadsafe(work, loop())
 
 
-def block(work: Coroutine[Any, Any, T]) -> T:
+def block[T](work: Coroutine[Any, Any, T]) -> T:
     future = submit(work)
     try:
         return future.result()
@@ -186,7 +184,7 @@ def block(work: Coroutine[Any, Any, T]) -> T:
         future.cancel()
 
 
-async def wait(work: Coroutine[Any, Any, T]) -> T:
+async def wait[T](work: Coroutine[Any, Any, T]) -> T:
     return await asyncio.wrap_future(submit(work))
 
 
@@ -204,7 +202,7 @@ async def cancel(tasks: Collection[asyncio.Task[Any]]) -> None:
         await asyncio.wait(pending, timeout=0.05)
 
 
-def drive(work: Coroutine[Any, Any, T]) -> T:
+def drive[T](work: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine that blocks and never suspends. This lets `def` and `async def` handlers share one implementation."""
     try:
         work.send(None)
@@ -214,7 +212,7 @@ def drive(work: Coroutine[Any, Any, T]) -> T:
     raise RuntimeError("expected blocking code, but it suspended")
 
 
-def drive_on_thread(work: Coroutine[Any, Any, T], name: str) -> concurrent.futures.Future[T]:
+def drive_on_thread[T](work: Coroutine[Any, Any, T], name: str) -> concurrent.futures.Future[T]:
     """As `drive`, on a thread that does not delay the exit."""
     future: concurrent.futures.Future[T] = concurrent.futures.Future()
     future.set_running_or_notify_cancel()
@@ -230,7 +228,7 @@ def drive_on_thread(work: Coroutine[Any, Any, T], name: str) -> concurrent.futur
     return future
 
 
-async def call_aside(function: Callable[[], T], name: str) -> T:
+async def call_aside[T](function: Callable[[], T], name: str) -> T:
     """Calls a function that never raises, on a thread that does not delay the exit."""
     result: asyncio.Future[T] = loop().create_future()
     context = contextvars.copy_context()

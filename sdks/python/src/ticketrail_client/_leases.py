@@ -9,7 +9,7 @@ import math
 from collections.abc import Callable, Coroutine
 from functools import partial
 from time import monotonic
-from typing import Any, TypeVar
+from typing import Any
 
 from . import _io, _pb, _time
 from ._core import MERGED_BYTES, Core, backoff, log, waiting_helps
@@ -17,8 +17,6 @@ from ._errors import RefusedError, RetryError, TicketrailError, is_too_large, it
 from ._handler import after_work, failure, log_failure
 from ._routes import ATTEMPT
 from ._task import Job
-
-T = TypeVar("T")
 
 _BATCH = 1_000
 # A second sender keeps acks flowing while the answer to one batch is missing.
@@ -58,7 +56,7 @@ def _raise_if_caused_by_one(error: TicketrailError) -> None:
         raise error
 
 
-def _take_batch(items: collections.deque[T], size_of: Callable[[T], int]) -> list[T]:
+def _take_batch[T](items: collections.deque[T], size_of: Callable[[T], int]) -> list[T]:
     batch = [items.popleft()]
     size = size_of(batch[0])
     while items and len(batch) < _BATCH and (size := size + size_of(items[0])) <= MERGED_BYTES:
@@ -66,7 +64,7 @@ def _take_batch(items: collections.deque[T], size_of: Callable[[T], int]) -> lis
     return batch
 
 
-def _halves(items: list[T]) -> tuple[list[T], list[T]]:
+def _halves[T](items: list[T]) -> tuple[list[T], list[T]]:
     return items[: len(items) // 2], items[len(items) // 2 :]
 
 

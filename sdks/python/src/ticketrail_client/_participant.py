@@ -6,7 +6,6 @@ import copy
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 from . import _contract, _inbox, _sql_inbox
 from ._core import Core
@@ -20,7 +19,6 @@ from ._sql_transaction import Transaction
 from ._task import Call, Job
 from ._worker import AsyncWorker, BaseWorker, Worker
 
-F = TypeVar("F", bound=Callable[..., object])
 # What one receive can name.
 _QUEUES = 16
 
@@ -43,7 +41,7 @@ class BaseParticipant(BaseWorker):
         self._inbox = inbox
         self._routes: dict[tuple[str, bool], Route] = {}
 
-    def step(self, queue: str, *, transaction: bool = False) -> Callable[[F], F]:
+    def step[F: Callable[..., object]](self, queue: str, *, transaction: bool = False) -> Callable[[F], F]:
         """A decorator for the handler of the steps that come from this queue: `handler(input)` or `handler(input, call)`.
 
         With `transaction`, it is `handler(input, call, db)`, and runs in the transaction of the inbox: its changes and its
@@ -52,7 +50,7 @@ class BaseParticipant(BaseWorker):
         """
         return partial(self._add, queue, False, transaction, None)
 
-    def undo(
+    def undo[F: Callable[..., object]](
         self, queue: str, *, transaction: bool = False, ask: Callable[[Call], bool | Awaitable[bool]] | None = None
     ) -> Callable[[F], F]:
         """As `step`, for the undos that come from this queue. The handler must succeed if there is nothing left to undo.
@@ -62,7 +60,7 @@ class BaseParticipant(BaseWorker):
         """
         return partial(self._add, queue, True, transaction, None if ask is None else Function(ask, ("call",)))
 
-    def _add(self, queue: str, undo: bool, transaction: bool, ask: Function | None, function: F) -> F:
+    def _add[F: Callable[..., object]](self, queue: str, undo: bool, transaction: bool, ask: Function | None, function: F) -> F:
         offered = ("input", "call")
         if transaction:
             inbox = _sql_inbox.transactional(self._inbox, "transaction=True")

@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, ClassVar, Literal, TypeVar, overload
+from typing import Any, ClassVar, Literal, overload
 
 from . import _bodies
-
-T = TypeVar("T")
-Decoding = TypeVar("Decoding", "SagaInfo", "MessageResult")
 
 Phase = Literal["running", "compensating", "completed", "compensated", "unknown"]
 """Where a saga is. `unknown` is a phase of a newer server."""
@@ -93,7 +90,7 @@ class SagaInfo:
     @overload
     def output(self, step: str) -> Any: ...
     @overload
-    def output(self, step: str, kind: type[T]) -> T | None: ...
+    def output[T](self, step: str, kind: type[T]) -> T | None: ...
     def output(self, step: str, kind: Any = Any) -> Any:
         """The output of a step, decoded like a body of the type `kind`; None if it has none."""
         return _bodies.decode_output(self.outputs.get(step), kind, self._codec)
@@ -124,7 +121,7 @@ class MessageResult:
     @overload
     def output(self) -> Any: ...
     @overload
-    def output(self, kind: type[T]) -> T | None: ...
+    def output[T](self, kind: type[T]) -> T | None: ...
     def output(self, kind: Any = Any) -> Any:
         """The output, decoded like a body of the type `kind`; None if it has none. Raises RuntimeError for a dead letter."""
         if self.failure is not None:
@@ -146,7 +143,7 @@ class QueueCounts:
     """A worker has them."""
 
 
-def with_codec(info: Decoding, codec: _bodies.Codec | None) -> Decoding:
+def with_codec[Decoding: (SagaInfo, MessageResult)](info: Decoding, codec: _bodies.Codec | None) -> Decoding:
     object.__setattr__(info, "_codec", codec)
     return info
 

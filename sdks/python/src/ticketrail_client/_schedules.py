@@ -5,14 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Literal, TypedDict
+from typing import Literal, TypedDict, Unpack
 
 from . import _bodies, _changes, _io, _pb, _texts, _time
 from ._core import Core
 from ._settings import check_keywords
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 _OVERLAPS = {None: 0, "forbid": 1, "allow": 2, "replace": 3}
 # The keywords that only some targets have.

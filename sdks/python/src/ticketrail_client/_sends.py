@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, MutableMapping
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from . import _changes, _dual_write, _pb
 from ._bodies import Codec
@@ -14,7 +14,6 @@ from ._hooks import Hooks, Operation, Outgoing, Via
 if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
-T = TypeVar("T")
 Headers = MutableMapping[str, str]
 
 
@@ -31,7 +30,7 @@ class Sends:
         self._namespace, self._codec, self._hooks, self._via = namespace, codec, hooks, via
 
     @contextlib.contextmanager
-    def _hooked(
+    def _hooked[T](
         self,
         operation: Operation,
         destination: str,

@@ -14,13 +14,11 @@ import functools
 import os
 from collections.abc import Awaitable, Callable, Sequence
 from time import monotonic
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from . import _io, _pb
 from ._core import MERGED_BYTES, Attempts, Core, backoff, is_final, log, unknown
 from ._errors import TicketrailError, UnavailableError, UnknownOutcomeError, is_too_large, item_error
-
-T = TypeVar("T")
 
 # While so many calls to a destination are unanswered, further items gather for the next one.
 _IN_FLIGHT = 4
@@ -84,7 +82,7 @@ def _settles_doubt(reply: Any, results: Sequence[Any]) -> bool:
     return reply.HasField("position") and (has_effect or not any(result.error.HasField("retry_after") for result in results))
 
 
-async def send(core: Core, kind: Kind, name: str, item: Any, alone: Callable[[Attempts], Awaitable[T]]) -> T:
+async def send[T](core: Core, kind: Kind, name: str, item: Any, alone: Callable[[Attempts], Awaitable[T]]) -> T:
     """Sends an item in a shared call, or else with `alone`."""
     attempts = Attempts(core.settings, core.settings.timeout)
     # A forked child has another loop, and so none of its parent's gatherings.

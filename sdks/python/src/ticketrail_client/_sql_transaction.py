@@ -8,7 +8,7 @@ import contextlib
 import inspect
 import socket
 from collections.abc import Awaitable, Callable, Iterator, Sequence
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from importlib import resources
 from time import monotonic
@@ -30,7 +30,7 @@ _SETTINGS = """SELECT set_config('idle_in_transaction_session_timeout', '{idle}'
 # Times travel as microseconds, so that neither the session's DateStyle nor an ORM's time zone matters.
 _MICROS = "CAST(extract(epoch FROM {}) * 1000000 AS bigint)".format
 _TIME = "timestamptz 'epoch' + CAST(%s AS bigint) * interval '1 microsecond'"
-_EPOCH = datetime.fromtimestamp(0, timezone.utc)
+_EPOCH = datetime.fromtimestamp(0, UTC)
 _MICROSECOND = timedelta(microseconds=1)
 _LOCK = f"""INSERT INTO ticketrail_inbox AS inbox (key, state) VALUES (%s, 'new')
     ON CONFLICT (key) DO UPDATE SET epoch = inbox.epoch

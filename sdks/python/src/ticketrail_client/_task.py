@@ -10,7 +10,7 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from time import monotonic
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 from . import _bodies, _pb
 from ._changes import Commit
@@ -18,7 +18,6 @@ from ._errors import RetryError
 from ._executors import ExecutorCall
 from ._hooks import Hooks
 
-T = TypeVar("T")
 _PROGRESS_BYTES = 1 << 10
 # The relay names a row of the outbox in it: the row's UUID, a space, and its queue or topic.
 _ROW_HEADER = "ticketrail-row"
@@ -255,7 +254,7 @@ class Task:
     @overload
     def earlier_progress(self) -> Any: ...
     @overload
-    def earlier_progress(self, kind: builtins.type[T]) -> T | None: ...
+    def earlier_progress[T](self, kind: builtins.type[T]) -> T | None: ...
     def earlier_progress(self, kind: Any = Any) -> Any:
         """The last progress of an earlier attempt, decoded like a body of the type `kind`; None if there is none."""
         return _decode(self._delivery.progress, "a progress", kind, self._job.codec)
@@ -304,7 +303,7 @@ class Call:
     @overload
     def output(self, step: str) -> Any: ...
     @overload
-    def output(self, step: str, kind: type[T]) -> T | None: ...
+    def output[T](self, step: str, kind: type[T]) -> T | None: ...
     def output(self, step: str, kind: Any = Any) -> Any:
         """The output of an earlier step, decoded like a body of the type `kind`; None if it has none."""
         return _decode(self._job.delivery.saga.outputs.get(step), f"an output of {step}", kind, self._job.codec)
@@ -312,7 +311,7 @@ class Call:
     @overload
     def own_output(self) -> Any: ...
     @overload
-    def own_output(self, kind: type[T]) -> T | None: ...
+    def own_output[T](self, kind: type[T]) -> T | None: ...
     def own_output(self, kind: Any = Any) -> Any:
         """In an undo, the output of the call that is undone; None if it has none, or if the call did not end."""
         return _decode(self._own_output, f"an output of {self.step}", kind, self._job.codec)

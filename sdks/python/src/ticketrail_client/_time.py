@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import math
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 from . import _pb
 
 Seconds = float | timedelta
 LONGEST_DELAY = 366 * 86_400
-_EPOCH = datetime.fromtimestamp(0, timezone.utc)
+_EPOCH = datetime.fromtimestamp(0, UTC)
 
 
 def seconds(name: str, value: Seconds, least: float = 0, most: float = LONGEST_DELAY) -> float:

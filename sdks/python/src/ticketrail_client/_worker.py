@@ -7,7 +7,7 @@ import concurrent.futures
 import contextlib
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import Self
 
 from . import _markers, _signals, _sql_inbox
 from ._core import Core
@@ -17,9 +17,6 @@ from ._results import Worked
 from ._run import INBOX_TIMEOUT, Plan, Run, WorkerState
 from ._settings import WorkerOptions, WorkerSettings
 from ._task import Task
-
-if TYPE_CHECKING:
-    from typing_extensions import Self
 
 
 def plain(

@@ -16,7 +16,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from importlib import metadata
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, TypedDict
+from typing import Any, Literal, Self, TypedDict, Unpack
 
 from . import _adapters, _bodies, _io, _pb, _run, _time
 from ._aio import AsyncClient
@@ -26,9 +26,6 @@ from ._handler import Handler, Route, Verdict, judge
 from ._hooks import Hooks
 from ._settings import ClientOptions, check_keywords
 from ._task import Call, Job, Task
-
-if TYPE_CHECKING:
-    from typing_extensions import Self, Unpack
 
 __all__ = ["Change", "Handled", "Server", "TaskOptions", "run_handler", "run_handler_async"]
 

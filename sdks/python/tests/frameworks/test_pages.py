@@ -4,10 +4,10 @@ import os
 import re
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import psycopg
-import tomlkit
 
 from commands import running
 from support import ROOT, blocks, column, environment, until
@@ -71,7 +71,7 @@ def test_the_page_for_fastapi(server: Server, rail_database_url: str, tmp_path: 
 
 def test_alembic_keeps_the_tables(server: Server, rail_database_url: str, tmp_path: Path) -> None:
     # The package is not installed here, so this folder declares its entry point.
-    project = tomlkit.parse((ROOT / "sdks/python/pyproject.toml").read_text())["project"]
+    project = tomllib.loads((ROOT / "sdks/python/pyproject.toml").read_text())["project"]
     [(plugin, target)] = project["entry-points"]["alembic.plugins"].items()
     (installed := tmp_path / "ticketrail_client-0.dist-info").mkdir()
     (installed / "METADATA").write_text("Name: ticketrail-client\nVersion: 0\n")

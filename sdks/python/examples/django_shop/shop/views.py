@@ -30,7 +30,7 @@ class TooManyError(Exception):
 def checkout(request: HttpRequest) -> HttpResponse:
     try:
         form = OrderForm(dict(json.loads(request.body)))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return JsonResponse({"error": "expected a JSON object"}, status=400)
     if not form.is_valid():
         return JsonResponse({"error": form.errors}, status=400)

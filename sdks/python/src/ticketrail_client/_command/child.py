@@ -77,7 +77,7 @@ def _obey(runs: list[Run], orders: Connection, status: Status) -> None:
                 order = orders.recv_bytes() if orders.poll(_TICK) else None
             else:
                 sleep(_TICK)
-        except (EOFError, OSError):
+        except EOFError, OSError:
             has_supervisor, order = False, CUT
         if order is not None or any(run.ended.done() for run in runs):
             for run in runs:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import dis
 import inspect
 import itertools
 import re
@@ -58,11 +57,10 @@ class _Blocks(list[Any]):
 
 def _opener(block: Any, frame: FrameType) -> FrameType:
     """The first caller that was not handed the block, as `Atomic.__enter__` is, and what libraries wrap around that."""
-    # Before Python 3.13, a look at a function's variables overwrites its `locals()`. So this looks only for a wrapper.
     enter = type(block).__enter__
     if type(enter) is FunctionType and enter.__code__ is frame.f_code:
         return frame.f_back or frame
-    while frame.f_back is not None and dis.opname[frame.f_code.co_code[frame.f_lasti]] not in ("SETUP_WITH", "BEFORE_WITH"):
+    while frame.f_back is not None:
         names, rest, _, values = inspect.getargvalues(frame)
         arguments = [values.get(name) for name in names]
         if rest and isinstance(values.get(rest), tuple):

@@ -57,7 +57,7 @@ def check_task_backends(**_: object) -> list[Any]:
     try:
         backends = _task_backends()
         uneven = [queue for queue in sorted(_timeouts(backends)) if _timeouts_differ(backends, queue)]
-    except (ImportError, KeyError, TypeError, ValueError):
+    except ImportError, KeyError, TypeError, ValueError:
         # Django reports a backend that it cannot load, if the project uses it, and a worker reports an invalid option.
         return []
     except ImproperlyConfigured as error:
