@@ -5,6 +5,7 @@ The coroutines here never suspend for a `def` handler, so `_io.drive` runs them 
 
 from __future__ import annotations
 
+import annotationlib
 import asyncio
 import concurrent.futures
 import contextlib
@@ -164,7 +165,8 @@ class Function:
         self.is_async = inspect.iscoroutinefunction(function) or inspect.iscoroutinefunction(type(function).__call__)
         if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
             raise TypeError(f"expected a handler that returns, but {self.name} yields")
-        self._signature = inspect.signature(function)
+        # Annotations may name types that are imported for the type checker alone.
+        self._signature = inspect.signature(function, annotation_format=annotationlib.Format.FORWARDREF)
         for count in range(len(offered), least - 1, -1):
             try:
                 self._signature.bind(*offered[:count])
@@ -221,7 +223,7 @@ class Handler(Function):
         while isinstance(inner, functools.partial):
             inner = inspect.unwrap(inner.func)
         names = getattr(inner if inspect.isroutine(inner) else type(inner).__call__, "__globals__", {})
-        # Only this annotation is resolved: the others may name types that are imported for the type checker alone.
+        # Only this annotation must be resolved.
         holder = types.SimpleNamespace(__annotations__={"body": Any if annotation is inspect.Parameter.empty else annotation})
         try:
             self._decode = _bodies.decoder(typing.get_type_hints(holder, names)["body"], codec)
