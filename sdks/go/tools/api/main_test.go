@@ -30,7 +30,7 @@ func Work[T any](body T, _ ...Option)  {}
 func recordOf(t *testing.T, source string) string {
 	t.Helper()
 	dir := t.TempDir()
-	for name, text := range map[string]string{"go.mod": "module example.com/shop\ngo 1.24\n", "shop.go": source} {
+	for name, text := range map[string]string{"go.mod": "module example.com/shop\ngo 1.27\n", "shop.go": source} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
