@@ -22,7 +22,9 @@ var errLossy = errors.New("JSON would change it")
 // checkEncoded refuses a value that has not survived its encoding: a string that is not UTF-8, or a struct that has only
 // unexported fields.
 func checkEncoded(value any, encoded []byte) error {
-	if !bytes.Contains(encoded, []byte("{}")) && !bytes.Contains(encoded, []byte(`\ufffd`)) {
+	// A byte that is not UTF-8 becomes U+FFFD, which is escaped only in a program that is built with GOEXPERIMENT=nojsonv2.
+	replaced := bytes.Contains(encoded, []byte("\ufffd")) || bytes.Contains(encoded, []byte(`\ufffd`))
+	if !replaced && !bytes.Contains(encoded, []byte("{}")) {
 		return nil
 	}
 	if err := findLoss(reflect.ValueOf(value)); err != nil {
@@ -94,7 +96,10 @@ func findLossInFields(v reflect.Value, outer ...reflect.Type) (exports, hides bo
 }
 
 func encodesItself(t reflect.Type) bool {
-	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+	// Importing this method's interface from encoding/json/v2 would break builds with GOEXPERIMENT=nojsonv2.
+	_, streams := t.MethodByName("MarshalJSONTo")
+	return streams || t.Implements(reflect.TypeFor[json.Marshaler]()) ||
+		t.Implements(reflect.TypeFor[encoding.TextMarshaler]()) || t.Implements(reflect.TypeFor[encoding.TextAppender]())
 }
 
 // unmarshalExactly is like [json.Unmarshal], but an `any` gets a [json.Number] for an integer that a float64 would change, and for

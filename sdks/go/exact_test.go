@@ -2,6 +2,8 @@ package ticketrail
 
 import (
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"math/big"
@@ -51,6 +53,38 @@ func TestAValueThatJSONWouldChangeIsRefused(t *testing.T) {
 	same(t, "an ordinary value", err, nil)
 }
 
+func TestOnlyAStringThatIsNotUTF8IsRefusedForAReplacementCharacter(t *testing.T) {
+	type quoted struct {
+		Name string `json:",string"`
+	}
+	for text, refused := range map[string]bool{"a\xffb": true, "a\ufffdb": false} {
+		for _, value := range []any{text, map[string]int{text: 1}, quoted{text}} {
+			_, _, err := bodies{}.encode(value)
+			same(t, fmt.Sprintf("%#v is refused", value), errors.Is(err, errLossy), refused)
+		}
+	}
+}
+
+type streamedPrice struct{ cents int64 }
+
+func (p streamedPrice) MarshalJSONTo(encoder *jsontext.Encoder) error {
+	return encoder.WriteToken(jsontext.Int(p.cents))
+}
+
+type appendedPrice struct{ cents int64 }
+
+func (p *appendedPrice) AppendText(text []byte) ([]byte, error) {
+	return fmt.Append(text, p.cents), nil
+}
+
+func TestATypeThatEncodesItselfNeedsNoExportedField(t *testing.T) {
+	encoded, _, err := bodies{}.encode([]any{streamedPrice{7}, &appendedPrice{8}, struct{}{}})
+	same(t, "the error", err, nil)
+	same(t, "the body", string(encoded), `[7,"8",{}]`)
+	_, _, err = bodies{}.encode(appendedPrice{8})
+	same(t, "a value whose method needs a pointer is refused", errors.Is(err, errLossy), true)
+}
+
 func TestOnlyAnIntegerThatAFloatWouldChangeIsNoFloat(t *testing.T) {
 	var order struct{ Lines map[string]any }
 	body := `{"Lines": {"id": 9007199254740993, "amounts": [1.000000000000000001, 0.10000000000000001, 2]}}`
@@ -94,6 +128,19 @@ func TestATypeThatDecodesItselfKeepsItsNumbers(t *testing.T) {
 	var order struct{ Price ownNumbers }
 	same(t, "the error", bodies{}.decode([]byte(`{"Price": 19.90, "id": 9007199254740993}`), "", &order), nil)
 	same(t, "the price", order.Price.Value, json.Number("19.90"))
+}
+
+// streamedList leaves its numbers to the decoder that it is given.
+type streamedList struct{ Values []any }
+
+func (l *streamedList) UnmarshalJSONFrom(decoder *jsontext.Decoder) error {
+	return jsonv2.UnmarshalDecode(decoder, &l.Values)
+}
+
+func TestATypeThatUsesTheSDKsDecoderGetsItsNumbers(t *testing.T) {
+	var list streamedList
+	same(t, "the error", bodies{}.decode([]byte(`[2, 9007199254740993]`), "", &list), nil)
+	same(t, "the numbers", list.Values, []any{2.0, json.Number("9007199254740993")})
 }
 
 type shouting struct{}
