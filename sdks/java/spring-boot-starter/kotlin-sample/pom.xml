@@ -15,6 +15,7 @@
   <version>1.0</version>
 
   <properties>
+    <java.version>25</java.version>
     <kotlin.version>2.4.21</kotlin.version>
   </properties>
 

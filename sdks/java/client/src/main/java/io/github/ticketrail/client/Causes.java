@@ -35,7 +35,7 @@ final class Causes {
     /** The exception's text, with that of its root cause. */
     static String text(Throwable error) {
         List<Throwable> chain = chain(error);
-        Throwable root = chain.get(chain.size() - 1);
+        Throwable root = chain.getLast();
         String outer = Objects.toString(error.getMessage(), "");
         String inner = Objects.toString(root.getMessage(), root.getClass().getName());
         if (root == error || outer.equals(inner) || Wire.text(outer).contains(inner)) {

@@ -350,7 +350,7 @@ record InboxTable(Connection connection, Duration lockWait, Flushable pending, A
 
     /** 0 would mean "never". */
     private static int millis(Duration duration) {
-        return (int) Math.max(1, Math.min(Time.nanos(duration) / Time.MILLISECOND, Integer.MAX_VALUE));
+        return Math.clamp(Time.nanos(duration) / Time.MILLISECOND, 1, Integer.MAX_VALUE);
     }
 
     /** An error of the inbox counts no failure, unless the handler has caused it: nothing is wrong with the message. */

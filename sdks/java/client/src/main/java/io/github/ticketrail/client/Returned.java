@@ -95,10 +95,12 @@ final class Returned {
     }
 
     private static Collection<?> partsOf(Object value) {
-        return value instanceof Collection<?> items ? items
-                : value instanceof Map<?, ?> map ? Stream.concat(map.keySet().stream(), map.values().stream()).toList()
-                : value instanceof Optional<?> optional ? optional.stream().toList()
-                : value instanceof Object[] array ? Arrays.asList(array)
-                : List.of();
+        return switch (value) {
+            case Collection<?> items -> items;
+            case Map<?, ?> map -> Stream.concat(map.keySet().stream(), map.values().stream()).toList();
+            case Optional<?> optional -> optional.stream().toList();
+            case Object[] array -> Arrays.asList(array);
+            default -> List.of();
+        };
     }
 }

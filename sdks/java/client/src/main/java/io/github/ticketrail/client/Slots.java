@@ -38,7 +38,7 @@ final class Slots {
 
     synchronized int room() {
         int free = Math.min(concurrency - taken, UNSETTLED_PER_HANDLER * concurrency - unsettled.size());
-        return Math.max(0, Math.min(RECEIVE_MAX, free + Math.min(overdue.size(), maxOverdue)));
+        return Math.clamp(free + Math.min(overdue.size(), maxOverdue), 0, RECEIVE_MAX);
     }
 
     synchronized void noteOverdue() {

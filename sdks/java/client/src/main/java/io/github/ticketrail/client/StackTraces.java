@@ -27,7 +27,7 @@ final class StackTraces {
             text.append(section);
             used += size(section);
         }
-        Throwable root = chain.get(chain.size() - 1);
+        Throwable root = chain.getLast();
         return text + section(title(root, error), root.getStackTrace(), Integer.MAX_VALUE, BYTES - used);
     }
 

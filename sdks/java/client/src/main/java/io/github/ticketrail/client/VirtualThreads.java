@@ -1,18 +1,18 @@
 package io.github.ticketrail.client;
 
 import java.lang.System.Logger.Level;
-import java.lang.reflect.Method;
+import java.lang.management.ManagementFactory;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ForkJoinPool;
-import java.util.concurrent.ForkJoinWorkerThread;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.atomic.AtomicInteger;
+import jdk.management.VirtualThreadSchedulerMXBean;
 import org.jspecify.annotations.Nullable;
 
 /**
- * Runs each handler on a new virtual thread. One that computes, or blocks inside {@code synchronized}, occupies a carrier thread, and
- * the JVM has only one of those for each processor. So the scheduler is allowed one more for each running handler, and starts it
- * only when it has work for it. All of these methods are public; they are called by reflection because Java 17 lacks them.
+ * Runs each handler on a new virtual thread. One that computes, or blocks in native code or a class's initializer, occupies a carrier
+ * thread, and the JVM has only one of those for each processor. So the scheduler is allowed one more for each running handler, and
+ * starts it only when it has work for it.
  */
 final class VirtualThreads implements Executor {
     /** The limit of {@link ForkJoinPool}. */
@@ -21,8 +21,7 @@ final class VirtualThreads implements Executor {
     private static final int SPARE_CARRIERS = 2;
 
     private final ThreadFactory threads;
-    private final ForkJoinPool scheduler;
-    private final Method setParallelism;
+    private final VirtualThreadSchedulerMXBean scheduler = ManagementFactory.getPlatformMXBean(VirtualThreadSchedulerMXBean.class);
     private final AtomicInteger running = new AtomicInteger();
     private final AtomicInteger queued = new AtomicInteger();
     /** What this worker has added to the scheduler's parallelism. It grows at once, and shrinks at a tick. */
@@ -30,45 +29,24 @@ final class VirtualThreads implements Executor {
     private volatile boolean isClosed;
     private Thread probe;
 
-    private VirtualThreads(String prefix) throws ReflectiveOperationException {
-        Class<?> type = Class.forName("java.lang.Thread$Builder");
-        Object builder = Thread.class.getMethod("ofVirtual").invoke(null);
-        type.getMethod("name", String.class, long.class).invoke(builder, prefix, 0L);
-        type.getMethod("inheritInheritableThreadLocals", boolean.class).invoke(builder, false);
-        threads = Threads.withCallersLoader((ThreadFactory) type.getMethod("factory").invoke(builder));
-        setParallelism = ForkJoinPool.class.getMethod("setParallelism", int.class);
-        // After this, the scheduler has a carrier.
+    private VirtualThreads(String prefix) {
+        threads = Threads.withCallersLoader(Thread.ofVirtual().name(prefix, 0).inheritInheritableThreadLocals(false).factory());
         probe = startProbe();
-        scheduler = scheduler();
+        // This throws if the scheduler cannot be resized.
         resize();
     }
 
-    /** Null if this JVM has no virtual threads, or cannot promise each of them a carrier. */
+    /** Null if this JVM cannot promise each virtual thread a carrier, as when it lacks the module jdk.management. */
     static @Nullable VirtualThreads ifAvailable(String prefix) {
-        if (Runtime.version().feature() < 21 || System.getProperty("jdk.virtualThreadScheduler.maxPoolSize") != null) {
+        if (System.getProperty("jdk.virtualThreadScheduler.maxPoolSize") != null) {
             return null;
         }
         try {
             return new VirtualThreads(prefix);
-        } catch (ReflectiveOperationException | RuntimeException error) {
+        } catch (LinkageError | RuntimeException error) {
             Log.LOG.log(Level.DEBUG, "handlers run on platform threads", error);
             return null;
         }
-    }
-
-    private static ForkJoinPool scheduler() {
-        ThreadGroup root = Thread.currentThread().getThreadGroup();
-        while (root.getParent() != null) {
-            root = root.getParent();
-        }
-        Thread[] all = new Thread[2 * root.activeCount()];
-        root.enumerate(all);
-        for (Thread thread : all) {
-            if (thread instanceof ForkJoinWorkerThread carrier && thread.getClass().getName().equals("jdk.internal.misc.CarrierThread")) {
-                return carrier.getPool();
-            }
-        }
-        throw new IllegalStateException("expected a carrier of virtual threads, but there is none");
     }
 
     @Override
@@ -107,15 +85,14 @@ final class VirtualThreads implements Executor {
         return isShort;
     }
 
-    /** Locks the scheduler itself, because other workers resize it too, even from other class loaders. */
+    /** Locks a class of the JDK, because other workers resize the scheduler too, even from other class loaders. */
     private void resize() {
-        synchronized (scheduler) {
+        synchronized (VirtualThreadSchedulerMXBean.class) {
             int before = scheduler.getParallelism();
-            int after = Math.max(1, Math.min(before - added + needed(), MOST_CARRIERS));
-            try {
-                setParallelism.invoke(scheduler, after);
-            } catch (ReflectiveOperationException error) {
-                throw new IllegalStateException("expected to resize the scheduler of virtual threads, but it refused", error);
+            int after = Math.clamp(before - added + needed(), 1, MOST_CARRIERS);
+            // Each call may start a thread, which an idle worker should not do at every tick.
+            if (after != before) {
+                scheduler.setParallelism(after);
             }
             added += after - before;
         }

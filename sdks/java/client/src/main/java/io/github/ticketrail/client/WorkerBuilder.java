@@ -87,8 +87,8 @@ public abstract sealed class WorkerBuilder<B extends WorkerBuilder<B>> permits W
     }
 
     /**
-     * Sets where the handlers' threads come from, such as {@code Thread.ofPlatform().daemon().factory()}. Default: virtual threads
-     * from Java 21 on, with a carrier for each that needs one, and daemon threads before that.
+     * Sets where the handlers' threads come from, such as {@code Thread.ofPlatform().daemon().factory()}. Default: virtual threads,
+     * with a carrier for each that needs one.
      */
     public B threadFactory(ThreadFactory threads) {
         this.threads = threads;
@@ -96,8 +96,8 @@ public abstract sealed class WorkerBuilder<B extends WorkerBuilder<B>> permits W
     }
 
     /**
-     * Sets whether a thread runs one handler after another. Before Java 21, that is much faster for very short handlers. But what
-     * one leaves in a thread local or in the MDC reaches the next. Default: each message has a new thread.
+     * Sets whether a thread runs one handler after another. The threads are then platform threads, unless {@link #threadFactory}
+     * makes others. What one handler leaves in a thread local or in the MDC reaches the next. Default: each message has a new thread.
      */
     public B reuseThreads(boolean reuse) {
         reuseThreads = reuse;

@@ -22,6 +22,7 @@ import io.github.ticketrail.v1.SettleResponse;
 import io.github.ticketrail.v1.SettleResult;
 import io.github.ticketrail.v1.Settlement;
 import io.grpc.Status;
+import java.lang.management.ManagementFactory;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
@@ -39,6 +40,7 @@ import java.util.concurrent.FutureTask;
 import java.util.logging.Logger;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
+import jdk.management.VirtualThreadSchedulerMXBean;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -52,6 +54,7 @@ class WorkerTest {
     private static final Logger LOGGER = Logger.getLogger("io.github.ticketrail.client");
     private static final Duration LONG = Duration.ofHours(1);
     private static final Duration SHORT = Duration.ofSeconds(6);
+    private static final CompletableFuture<String> MAY_INITIALIZE = new CompletableFuture<>();
 
     private final FakeNode node = new FakeNode();
     private final ConcurrentLinkedQueue<Delivery> ready = new ConcurrentLinkedQueue<>();
@@ -212,7 +215,7 @@ class WorkerTest {
         Poll.until("a receive for both slots", () -> asked.lastIndexOf(2) > 0);
     }
 
-    /** Only a virtual thread, from Java 21 on, could lose its socket. */
+    /** Only a virtual thread could lose its socket. */
     @Test
     void theInterruptLeavesASocketOpen() throws Exception {
         ready.add(delivery("counted", LONG).setLeaseCounted(true).build());
@@ -285,8 +288,7 @@ class WorkerTest {
         starter.start();
         settlement("b");
         assertEquals(List.of(true, true), List.copyOf(isClean.values()));
-        boolean isVirtual = !hasFactory && Runtime.version().feature() >= 21;
-        isClean.keySet().forEach(thread -> assertEquals(isVirtual, thread.getClass() != Thread.class));
+        isClean.keySet().forEach(thread -> assertEquals(!hasFactory, thread.isVirtual()));
     }
 
     @ParameterizedTest
@@ -305,6 +307,31 @@ class WorkerTest {
             }
         }).concurrency(count).start();
         Poll.until("all handlers, and their extensions", () -> all.getCount() == 0 && extended.size() == count);
+    }
+
+    /** Unlike a lock, a class's initializer keeps the threads that wait in it or for it on their carriers. */
+    private static final class SlowClass {
+        static final String VALUE = MAY_INITIALIZE.join();
+    }
+
+    @Test
+    void pinnedHandlersKeepTheirConcurrencyAndGiveTheirCarriersBack() {
+        var scheduler = ManagementFactory.getPlatformMXBean(VirtualThreadSchedulerMXBean.class);
+        int before = scheduler.getParallelism();
+        int count = before + 6;
+        CountDownLatch all = new CountDownLatch(count);
+        IntStream.range(0, count).forEach(number -> ready.add(delivery("" + number, SHORT).build()));
+        Worker worker = worker((body, task) -> {
+            all.countDown();
+            return SlowClass.VALUE;
+        }).concurrency(count).start();
+        try {
+            Poll.until("all handlers, and their extensions", () -> all.getCount() == 0 && extended.size() == count);
+        } finally {
+            MAY_INITIALIZE.complete("done");
+        }
+        worker.close();
+        Poll.until("the scheduler's first size", () -> scheduler.getParallelism() <= before);
     }
 
     @ParameterizedTest
