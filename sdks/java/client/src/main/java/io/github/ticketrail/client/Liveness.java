@@ -29,6 +29,6 @@ final class Liveness {
                 routes.silent(node);
             }
             isChecking.set(false);
-        });
+        }, routes.callbacks);
     }
 }

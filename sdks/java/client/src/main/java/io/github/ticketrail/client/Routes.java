@@ -17,6 +17,7 @@ import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.ExecutorService;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 import org.jspecify.annotations.Nullable;
@@ -53,6 +54,8 @@ final class Routes {
 
     final Lanes lanes = new Lanes(this);
     final Tokens tokens;
+    /** Acts on the answers of checks. The common pool may have a single thread, which the application's futures can block. */
+    final ExecutorService callbacks = Threads.pool(Threads.shared("ticketrail-routes"));
 
     private final List<Address> configured;
     private final Renewable<SslContext> tls;
@@ -220,7 +223,7 @@ final class Routes {
             probing.put(leader, candidate);
         }
         var probe = new Attempt<>(this, candidate, Calls.HEALTH, Empty.getDefaultInstance(), new Metadata(), PROBE_TIMEOUT);
-        probe.ended.thenRunAsync(() -> endProbe(candidate, probe));
+        probe.ended.thenRunAsync(() -> endProbe(candidate, probe), callbacks);
         return false;
     }
 
@@ -355,7 +358,7 @@ final class Routes {
                 }
                 slow.channel.shutdownNow();
             }
-        });
+        }, callbacks);
     }
 
     /** Leaves {@code slow} if the reply of {@code follower} names another leader. Returns whether it did. */
@@ -405,5 +408,6 @@ final class Routes {
             probing.clear();
         }
         open.forEach(node -> node.channel.shutdownNow());
+        callbacks.shutdown();
     }
 }

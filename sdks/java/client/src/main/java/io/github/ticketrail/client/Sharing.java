@@ -39,7 +39,7 @@ final class Sharing {
     private static final int MOST_EVENTS = 15;
 
     private final Calls calls;
-    private final ExecutorService threads = Executors.newCachedThreadPool(Sharing::daemon);
+    private final ExecutorService threads = Executors.newCachedThreadPool(Threads.shared("ticketrail-shared-call"));
     private final Gatherings<EnqueueRequest, EnqueueResult> messages;
     private final Gatherings<PublishRequest, PublishResult> events;
     private final Gatherings<StartSagaRequest, StartSagaResponse> starts;
@@ -142,14 +142,5 @@ final class Sharing {
     private static Exchange.RefusedItem noRoom() {
         Refusal full = new Refusal(Status.Code.RESOURCE_EXHAUSTED, "QUEUE_FULL", "the queue is full", Map.of(), Duration.ZERO);
         return new Exchange.RefusedItem(full, false);
-    }
-
-    /** Any caller may create the thread, so it inherits neither thread locals nor a class loader. */
-    private static Thread daemon(Runnable work) {
-        Thread thread = new Thread(null, work, "ticketrail-shared-call", 0, false);
-        thread.setDaemon(true);
-        thread.setPriority(Thread.NORM_PRIORITY);
-        thread.setContextClassLoader(Sharing.class.getClassLoader());
-        return thread;
     }
 }

@@ -18,19 +18,28 @@ final class Threads {
     }
 
     static Thread daemon(String name, Runnable work) {
-        Thread thread = new Thread(null, work, name, 0, false);
-        thread.setDaemon(true);
+        Thread thread = Thread.ofPlatform().name(name).daemon().inheritInheritableThreadLocals(false).unstarted(work);
         thread.setContextClassLoader(Thread.currentThread().getContextClassLoader());
         return thread;
     }
 
-    /** An unbounded pool, since a worker's slots limit its tasks. It drops those that come after its shutdown. */
+    /** Any caller may create such a thread, so it inherits neither a priority nor a class loader. */
+    static ThreadFactory shared(String name) {
+        return work -> {
+            Thread thread = daemon(name, work);
+            thread.setPriority(Thread.NORM_PRIORITY);
+            thread.setContextClassLoader(Threads.class.getClassLoader());
+            return thread;
+        };
+    }
+
+    /** An unbounded pool, since its users limit their tasks. It drops those that come after its shutdown. */
     static ExecutorService pool(ThreadFactory threads) {
         return new ThreadPoolExecutor(0, Integer.MAX_VALUE, 1, TimeUnit.MINUTES, new SynchronousQueue<>(), threads,
                 new ThreadPoolExecutor.DiscardPolicy());
     }
 
-    /** On Java 21, a thread that inherits no thread locals does not inherit the class loader either. */
+    /** A thread that inherits no thread locals does not inherit the class loader either. */
     static ThreadFactory withCallersLoader(ThreadFactory threads) {
         ClassLoader loader = Thread.currentThread().getContextClassLoader();
         return work -> {

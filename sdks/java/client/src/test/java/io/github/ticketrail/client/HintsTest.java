@@ -19,8 +19,12 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.Semaphore;
 import java.util.logging.Logger;
+import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -245,6 +249,45 @@ class HintsTest {
         follower.on("Enqueue", request -> EnqueueResponse.newBuilder().addResults(EnqueueResult.getDefaultInstance()).build());
         sendMany(queue);
         assertEquals(List.of("Check", "Enqueue", "Enqueue"), methods(leader));
+    }
+
+    /** Runs the test while all threads of the common pool are taken, as by an application's futures that block. */
+    private static void whileTheCommonPoolIsBusy(Runnable test) {
+        int size = ForkJoinPool.getCommonPoolParallelism();
+        Semaphore gate = new Semaphore(0);
+        IntStream.range(0, size).forEach(_ -> CompletableFuture.runAsync(gate::acquireUninterruptibly));
+        try {
+            Poll.until("a busy common pool", () -> gate.getQueueLength() == size);
+            test.run();
+        } finally {
+            gate.release(size);
+        }
+    }
+
+    @Test
+    void aBusyCommonPoolDoesNotDelayAHint() {
+        whileTheCommonPoolIsBusy(this::aLeaderGetsRequestsOnceItHasShownTheId);
+    }
+
+    @Test
+    void aBusyCommonPoolDoesNotDelayAFailover() {
+        whileTheCommonPoolIsBusy(this::aFrozenLeaderIsLeftEvenIfTheHintIsNotFollowed);
+    }
+
+    @Test
+    void aBusyCommonPoolDoesNotHideASilentConnection() {
+        FakeNode silent = leader(OURS);
+        silent.on("Check", request -> null);
+        Routes routes = new Routes(List.of(Address.parse(silent.address)), new Renewable<>(() -> null), new Renewable<>(() -> null), true);
+        try {
+            Routes.Node node = routes.current();
+            whileTheCommonPoolIsBusy(() -> Poll.until("the end of the connection", () -> {
+                node.liveness().watch(routes, node);
+                return node.channel().isShutdown();
+            }));
+        } finally {
+            routes.close();
+        }
     }
 
     @Test
