@@ -18,6 +18,29 @@
     <shaded>io.github.ticketrail.client.internal.shaded</shaded>
   </properties>
 
+  <!-- gRPC asks for older versions of these. An application cannot replace them, since they are inside the jar. -->
+  <dependencyManagement>
+    <dependencies>
+      <dependency>
+        <groupId>io.netty</groupId>
+        <artifactId>netty-bom</artifactId>
+        <version>4.2.21.Final</version>
+        <type>pom</type>
+        <scope>import</scope>
+      </dependency>
+      <dependency>
+        <groupId>com.google.guava</groupId>
+        <artifactId>guava</artifactId>
+        <version>33.8.0-jre</version>
+      </dependency>
+      <dependency>
+        <groupId>com.google.code.gson</groupId>
+        <artifactId>gson</artifactId>
+        <version>2.15.0</version>
+      </dependency>
+    </dependencies>
+  </dependencyManagement>
+
   <dependencies>
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>
@@ -53,9 +76,10 @@
       <version>${grpc.version}</version>
       <optional>true</optional>
     </dependency>
+    <!-- The lite runtime needs sun.misc.Unsafe, so the JVM would print a warning in each application. -->
     <dependency>
       <groupId>com.google.protobuf</groupId>
-      <artifactId>protobuf-javalite</artifactId>
+      <artifactId>protobuf-java</artifactId>
       <version>${protobuf.version}</version>
       <optional>true</optional>
     </dependency>
@@ -91,10 +115,9 @@
       <plugin>
         <groupId>io.github.ascopes</groupId>
         <artifactId>protobuf-maven-plugin</artifactId>
-        <version>3.10.3</version>
+        <version>5.1.12</version>
         <configuration>
-          <protocVersion>${protobuf.version}</protocVersion>
-          <liteOnly>true</liteOnly>
+          <protoc>${protobuf.version}</protoc>
           <embedSourcesInClassOutputs>false</embedSourcesInClassOutputs>
           <sourceDirectories>
             <sourceDirectory>${project.basedir}/../../../proto</sourceDirectory>

@@ -67,7 +67,7 @@ record Refusal(Status.Code code, String reason, String text, Map<String, String>
         return new Refusal(Status.Code.OUT_OF_RANGE, "INVALID", text, Map.of(), null);
     }
 
-    /** Reads google.rpc.Status with its ErrorInfo and RetryInfo. Their generated classes exist only for the full runtime. */
+    /** Reads google.rpc.Status with its ErrorInfo and RetryInfo. Their generated classes would need another library. */
     private static Refusal read(Status status, Metadata trailers) {
         String reason = "";
         Map<String, String> metadata = new HashMap<>();
@@ -95,7 +95,7 @@ record Refusal(Status.Code code, String reason, String text, Map<String, String>
 
     private static ByteString field(ByteString message, int number) throws IOException {
         List<ByteString> all = fields(message, number);
-        return all.isEmpty() ? ByteString.EMPTY : all.get(all.size() - 1);
+        return all.isEmpty() ? ByteString.EMPTY : all.getLast();
     }
 
     private static List<ByteString> fields(ByteString message, int number) throws IOException {
