@@ -163,6 +163,8 @@
             <version>3.12.0</version>
             <configuration>
               <doclint>all,-missing</doclint>
+              <!-- Javadoc treats the client as an automatic module, which sees only the modules that are resolved. -->
+              <additionalOptions>--add-modules jdk.management</additionalOptions>
               <sourceFileIncludes>
                 <sourceFileInclude>io/github/ticketrail/client/*.java</sourceFileInclude>
                 <sourceFileInclude>io/github/ticketrail/client/testing/*.java</sourceFileInclude>
