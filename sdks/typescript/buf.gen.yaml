@@ -31,3 +31,5 @@ plugins:
   - local: protoc-gen-es
     out: target/generated/proto
     opt: [target=ts, import_extension=js]
+    # A file that has none of the types above counts as an import, although it is one of ours.
+    include_imports: true

@@ -39,8 +39,8 @@ export async function record(folder: string): Promise<void> {
 
 function configOf(entry: string, files: string[], reportFolder: string): ExtractorConfig {
   const compilerOptions = {
-    target: "ES2022",
-    lib: ["ES2023"],
+    target: "ES2025",
+    lib: ["ES2025"],
     module: "NodeNext",
     types: ["node"],
     strict: true,

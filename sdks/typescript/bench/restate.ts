@@ -7,7 +7,6 @@ import { text } from "node:stream/consumers";
 import { createEndpointHandler, service, type Context, type LoggerTransport } from "@restatedev/restate-sdk";
 
 import { IN_FLIGHT, STEPS, TIMEOUT_MS, type RunSaga } from "./measure.js";
-import { supportNode20 } from "./node20.js";
 
 const bench = service({
   name: "bench",
@@ -41,7 +40,6 @@ async function post(url: URL, body: unknown, headers: Record<string, string> = {
 
 /** Serves a handler of three durable steps until the process exits, and registers it with Restate. */
 export async function restate(ingressUrl: string, adminUrl: string): Promise<RunSaga> {
-  supportNode20();
   const endpoint = createServer(createEndpointHandler({ services: [bench], logger })).listen(0, "127.0.0.1");
   await once(endpoint, "listening");
   const { port } = endpoint.address() as AddressInfo;

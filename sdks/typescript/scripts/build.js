@@ -8,7 +8,7 @@ import process from "node:process";
 import { buildSync } from "esbuild";
 
 // Without the `paths` of tsconfig.json, "@ticketrail/client" is the built library, as it is for users.
-const common = { bundle: true, platform: "node", target: "node20", tsconfigRaw: {}, logLevel: "warning" };
+const common = { bundle: true, platform: "node", target: "node26", tsconfigRaw: {}, logLevel: "warning" };
 
 /** The thread's program as a string, with the licence headers of the libraries in it. */
 function keeper() {
@@ -24,7 +24,7 @@ function keeper() {
 function library() {
   const options = { format: "esm", packages: "external", splitting: true, chunkNames: "shared", outdir: "target/lib" };
   buildSync({ ...common, ...options, entryPoints: ["src/index.ts", "src/testing.ts"] });
-  // For Jest, and for a Node.js that cannot require() an ES module. One bundle, so that both entry points have the same classes.
+  // For Jest, whose require() may not load an ES module. One bundle, so that both entry points have the same classes.
   const names = ["index", "testing"];
   const stdin = { contents: names.map((name) => `export * as ${name} from "./src/${name}.ts";`).join(""), resolveDir: "." };
   buildSync({ ...common, stdin, format: "cjs", packages: "external", outfile: "target/lib/cjs/shared.js" });

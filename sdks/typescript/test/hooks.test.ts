@@ -6,7 +6,7 @@ import { after, test } from "node:test";
 import { context, metrics, SpanKind, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
 import { MeterProvider, MetricReader } from "@opentelemetry/sdk-metrics";
-import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
+import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import { TaskError, withCommit, type Handler, type Hook } from "@ticketrail/client";
 import { TestServer } from "@ticketrail/client/testing";
 
@@ -105,7 +105,7 @@ test("OpenTelemetry gets messaging spans and metrics, even if it is set up late"
   await hooked().queue("early").send(1);
   const [exporter, reader] = [new InMemorySpanExporter(), new Reader()];
   context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
-  trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }));
+  trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }));
   metrics.setGlobalMeterProvider(new MeterProvider({ readers: [reader] }));
 
   await handled([], () => Promise.reject(TaskError.permanent("NO", "never")));

@@ -192,9 +192,9 @@ test("it loads from CommonJS, and a worker that is refused ends the process", ()
     Handle("two words")(Service.prototype, "run");
     const app = { module: class App {}, imports: [TicketrailModule.forRoot()], providers: [Service] };
     require("@nestjs/core").NestFactory.createApplicationContext(app, { logger: false });`;
-  const flags = "require_module" in process.features ? ["--no-experimental-require-module"] : [];
+  const flags = ["--no-require-module", "--input-type=commonjs"];
   const options = { env: { TICKETRAIL_ADDR: server.address }, timeout: 60_000, encoding: "utf8" } as const;
-  const { status, stderr } = spawnSync(process.execPath, [...flags, "--input-type=commonjs", "-e", program], options);
+  const { status, stderr } = spawnSync(process.execPath, [...flags, "-e", program], options);
   assert.match(stderr, /RefusedError: queue: /);
   assert.equal(status, 1);
 });

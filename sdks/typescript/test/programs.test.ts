@@ -75,8 +75,8 @@ test("a CommonJS program works with fake timers, and its preload runs once", asy
     globalThis.setTimeout = globalThis.setImmediate = globalThis.setInterval = () => ({ unref() {} });
     const [queue, stop] = [new Client().queue("jobs"), new AbortController()];
     queue.send("handled").then(() => queue.work((body) => { console.log(body); stop.abort(); }, { signal: stop.signal }));`;
-  const flags = "require_module" in process.features ? ["--no-experimental-require-module"] : [];
+  const flags = ["--no-require-module", "--input-type=commonjs"];
   const env = { TICKETRAIL_ADDR: server.address, NODE_OPTIONS: `--import=${preload}` };
-  const printed = execFileSync(process.execPath, [...flags, "--input-type=commonjs", "-e", program], { env, timeout: 60_000 });
+  const printed = execFileSync(process.execPath, [...flags, "-e", program], { env, timeout: 60_000 });
   assert.equal(printed.toString(), "handled\n");
 });

@@ -22,7 +22,7 @@ const MESSAGE = [0, 0, 0, 0, 2, 7, 8];
 
 async function call(t: TestContext, answer: Answer, request: Partial<Request> = {}) {
   const server = createServer({ maxSessionMemory: 100 }).listen(0, "127.0.0.1");
-  server.on("stream", (stream) => answer(stream.on("error", () => undefined)));
+  server.on("stream", (stream: ServerHttp2Stream) => answer(stream.on("error", () => undefined)));
   server.on("session", (session) => t.after(() => session.destroy()));
   t.after(() => server.close());
   await once(server, "listening");

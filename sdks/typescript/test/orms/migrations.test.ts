@@ -7,7 +7,8 @@ import { promisify } from "node:util";
 
 import { installSchema, Outbox, PostgresInbox } from "@ticketrail/client";
 import createKnex, { type Knex } from "knex";
-import { Kysely, Migrator, PostgresDialect } from "kysely";
+import { Kysely, PostgresDialect } from "kysely";
+import { Migrator } from "kysely/migration";
 import pg from "pg";
 import { DataSource, EntitySchema } from "typeorm";
 
