@@ -5,13 +5,18 @@ import { randomUUID } from "node:crypto";
 
 import { refuseLazy } from "./lazy.js";
 
+/** TypeScript 6 declares neither of these. */
+const json = JSON as JSON & {
+  rawJSON(text: string): object;
+  parse(text: string, reviver: (this: object, key: string, value: unknown, context: { source: string }) => unknown): unknown;
+};
+
 /** A value that JSON.stringify would write as something else. */
 export class LossyValueError extends TypeError {}
 
 const PLAIN = new Set(["Object", "Array", "Number", "String", "Boolean"]);
-/** Node.js 20 has neither `JSON.rawJSON` nor a number's source text. So a bigint passes through a string that begins with this. */
+/** In `parseWith`, a number's text passes through a string that begins with this. A reviver fails on a deep body. */
 const BIGINT = `bigint-${randomUUID()}:`;
-const QUOTED_BIGINT = new RegExp(`"${BIGINT}(-?\\d+)"`, "g");
 const STRING_OR_LONG_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]{15,}/g;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 /** Any other number has the value with which it is written again. */
@@ -35,20 +40,15 @@ function isParsed(value: unknown, holder: object): boolean {
 }
 
 export function stringify(value: unknown): string | undefined {
-  let hasBigint = false;
   const isPatched = hasBigintToJson();
-  const json = JSON.stringify(value, function (this: Record<string, unknown>, key: string, written: unknown) {
+  return JSON.stringify(value, function (this: Record<string, unknown>, key: string, written: unknown) {
     if (isPatched && isParsed(this[key], this)) written = this[key];
-    if (typeof written === "bigint") {
-      hasBigint = true;
-      return `${BIGINT}${written}`;
-    }
+    if (typeof written === "bigint") return json.rawJSON(String(written));
     refuseLazy(written);
     const lost = typeof written === "string" ? undefined : lossOf(written, this[key]);
     if (lost === undefined) return written;
     throw new LossyValueError(`JSON cannot hold ${lost}${key === "" ? "" : ` at ${JSON.stringify(key)}`}`);
   });
-  return hasBigint ? json.replace(QUOTED_BIGINT, "$1") : json;
 }
 
 /** `written` is what `toJSON` has made of `given`, if it has that. */
@@ -89,11 +89,10 @@ export function keepsDigits(token: string): boolean {
 /** A fraction becomes a number. So does an integer that keeps its digits, and any other becomes a bigint. */
 export function parse(text: string): unknown {
   const value: unknown = JSON.parse(text);
-  if (!/\d{16}/.test(text)) return value;
-  const marked = text.replace(STRING_OR_LONG_NUMBER, (token) => (keepsDigits(token) ? token : `"${BIGINT}${token}"`));
-  if (marked.length === text.length) return value;
-  return JSON.parse(marked, function (this: object, _, read: unknown) {
-    return isMarked(read) ? exactInteger(read.slice(BIGINT.length), this) : read;
+  if (!/\d{16}/.test(text) || text.matchAll(STRING_OR_LONG_NUMBER).every(([token]) => keepsDigits(token))) return value;
+  return json.parse(text, function (this: object, _: string, read: unknown, { source }: { source: string }) {
+    const isChanged = typeof read === "number" && !Number.isSafeInteger(read) && !keepsDigits(source);
+    return isChanged ? exactInteger(source, this) : read;
   });
 }
 

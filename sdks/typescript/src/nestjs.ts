@@ -146,8 +146,7 @@ class Workers {
 
   #endWait(): void {
     clearTimeout(this.#startupTimer);
-    // Not at once: some versions of Node.js fail if a subscriber leaves during a message.
-    queueMicrotask(() => waits.unsubscribe(this.#startEarly));
+    waits.unsubscribe(this.#startEarly);
   }
 
   async #startAll(): Promise<void> {

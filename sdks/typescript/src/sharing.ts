@@ -41,7 +41,8 @@ type Reply<Answer> = Answer | NoEffect;
 class Waiting<Item, Answer> {
   readonly item: Item;
   readonly deadline: number;
-  readonly reply: Promise<Reply<Answer>>;
+  readonly #settled = Promise.withResolvers<Reply<Answer>>();
+  readonly reply = this.#settled.promise;
   /** Whether it is in a request. From then on, a caller that leaves cannot be told that nothing happened. */
   isSent = false;
   hasEnded = false;
@@ -49,16 +50,10 @@ class Waiting<Item, Answer> {
   onLeave: (() => void) | undefined;
   readonly #signal: AbortSignal | undefined;
   readonly #timer: NodeJS.Timeout;
-  #resolve!: (reply: Reply<Answer>) => void;
-  #reject!: (error: unknown) => void;
 
   constructor(item: Item, timeoutMs: number, signal: AbortSignal | undefined) {
     this.item = item;
     this.deadline = now() + timeoutMs;
-    this.reply = new Promise((resolve, reject) => {
-      this.#resolve = resolve;
-      this.#reject = reject;
-    });
     this.#signal = signal;
     onAbort(signal, this.leave);
     this.#timer = timers.setTimeout(this.leave, timeoutMs);
@@ -75,12 +70,12 @@ class Waiting<Item, Answer> {
 
   answer(reply: Reply<Answer>): void {
     this.#end();
-    this.#resolve(reply);
+    this.#settled.resolve(reply);
   }
 
   fail(error: unknown): void {
     this.#end();
-    this.#reject(error);
+    this.#settled.reject(error);
   }
 
   #end(): void {

@@ -41,10 +41,8 @@ export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
 
 /** Waits for the promise, or rejects with `late()` after `ms` or when the signal is aborted. */
 export async function within<T>(promise: Promise<T>, ms: number, late: () => Error, signal?: AbortSignal): Promise<T> {
-  let giveUp = (): void => undefined;
-  const over = new Promise<never>((_, reject) => {
-    giveUp = () => reject(late());
-  });
+  const { promise: over, reject } = Promise.withResolvers<never>();
+  const giveUp = () => reject(late());
   const timer = timers.setTimeout(giveUp, Math.min(ms, TIMER_MAX_MS));
   onAbort(signal, giveUp);
   try {

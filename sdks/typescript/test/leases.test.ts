@@ -77,8 +77,7 @@ async function node(t: TestContext, messages: Record<string, Flags>, script: Scr
   });
   const client = new Client({ env: {}, addresses: address, logger: { warn: (text) => transcript.push(text) } });
   const count = (text: string) => transcript.filter((line) => line.includes(text)).length;
-  let proceed = (): void => undefined;
-  const gate = new Promise<void>((resolve) => (proceed = resolve));
+  const { promise: gate, resolve: proceed } = Promise.withResolvers<void>();
   return {
     address,
     client,

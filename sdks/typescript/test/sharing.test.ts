@@ -28,8 +28,7 @@ const lose: Answer = () => Promise.reject(new ConnectError("lost", Code.Unavaila
  */
 async function busyQueue(t: TestContext, ...answers: Answer[]) {
   const calls: { names: string[]; id: wire.RequestId | undefined }[] = [];
-  let release = (): void => undefined;
-  const released = new Promise<void>((resolve) => (release = resolve));
+  const { promise: released, resolve: release } = Promise.withResolvers<void>();
   let held = 0;
   let holding: Promise<unknown>[] = [];
   t.after(async () => {

@@ -71,8 +71,7 @@ describe("a test server", { concurrency: true }, () => {
     await server.apply("sagas: { a: { deadline: 15m, steps: [{ name: s, queue: a.do }] } }");
     const copy = createRequire(import.meta.url)("../lib/cjs/index.js") as typeof sdk;
     // No worker of this client can receive before it has its token.
-    let giveToken: (token: string) => void = () => undefined;
-    const token = new Promise<string>((resolve) => (giveToken = resolve));
+    const { promise: token, resolve: giveToken } = Promise.withResolvers<string>();
     const client = new copy.Client({ env: {}, addresses: server.address, tokenFunction: () => token });
     await server.client().saga("a").start("1", {});
     await during(
