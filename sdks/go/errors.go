@@ -59,7 +59,7 @@ func (e *Error) Unwrap() error { return e.cause }
 
 // Reason returns the server's reason in err, such as QUEUE_FULL, or "" if there is none.
 func Reason(err error) string {
-	if failed := (*Error)(nil); errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*Error](err); ok {
 		return failed.Reason
 	}
 	return ""
@@ -67,8 +67,8 @@ func Reason(err error) string {
 
 // isTransient reports whether the same call may succeed later.
 func isTransient(err error) bool {
-	var failed *Error
-	return errors.As(err, &failed) && !failed.final
+	failed, ok := errors.AsType[*Error](err)
+	return ok && !failed.final
 }
 
 func invalid(format string, args ...any) error { return fmt.Errorf("ticketrail: "+format, args...) }

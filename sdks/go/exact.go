@@ -107,7 +107,7 @@ func encodesItself(t reflect.Type) bool {
 func unmarshalExactly(body []byte, target any) error {
 	if !mayHaveLongInteger(body) || !json.Valid(body) {
 		err := json.Unmarshal(body, target)
-		if wrong := (*json.UnmarshalTypeError)(nil); !errors.As(err, &wrong) || wrong.Type != reflect.TypeFor[float64]() {
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); !ok || wrong.Type != reflect.TypeFor[float64]() {
 			return err
 		}
 	}

@@ -5,8 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
 )
 
@@ -160,7 +158,7 @@ func (s *Schedule) toWire(b bodies) (*wire.ScheduleSettings, error) {
 		if *s.CatchUp < 0 || *s.CatchUp > 100 {
 			return nil, refused("expected 0 to 100 runs to catch up, but got %d", *s.CatchUp)
 		}
-		settings.CatchUp = proto.Uint32(uint32(*s.CatchUp))
+		settings.CatchUp = new(uint32(*s.CatchUp))
 	}
 	// The runs are not part of the trace of the call that stores the schedule.
 	untraced := context.Background()

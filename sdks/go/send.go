@@ -5,7 +5,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -221,7 +220,7 @@ func (m *Message) retryToWire() (*wire.RetryPolicy, error) {
 	retry := &wire.RetryPolicy{BackoffBase: optionalDuration(m.BackoffBase), BackoffCap: optionalDuration(m.BackoffCap)}
 	if m.MaxAttempts != 0 {
 		// To the server, 0 means no limit.
-		retry.MaxAttempts = proto.Uint32(uint32(max(m.MaxAttempts, 0)))
+		retry.MaxAttempts = new(uint32(max(m.MaxAttempts, 0)))
 	}
 	return retry, nil
 }
@@ -255,7 +254,7 @@ func priorityToWire(priority *int) (*uint32, error) {
 	if *priority < 0 || *priority > 9 {
 		return nil, refused("expected a priority from 0 to 9, but got %d", *priority)
 	}
-	return proto.Uint32(uint32(*priority)), nil
+	return new(uint32(*priority)), nil
 }
 
 func optionalDuration(duration time.Duration) *durationpb.Duration {

@@ -96,7 +96,7 @@ func (c *Client) initSharing() {
 	})
 	// StartSaga takes only one start, so these go in a commit whose parts stand alone.
 	c.starts = newSharing(c, 100, func(string) (*request, readResults[*wire.SagaPartResult]) {
-		in := &wire.CommitRequest{RequestId: newRequestID(), Namespace: c.namespace, AllOrNothing: proto.Bool(false)}
+		in := &wire.CommitRequest{RequestId: newRequestID(), Namespace: c.namespace, AllOrNothing: new(false)}
 		out := &wire.CommitResponse{}
 		r := &request{method: wire.MethodCommit, in: in, out: out, id: in.RequestId}
 		return r, func() ([]*wire.SagaPartResult, *wire.Position) { return out.Saga, out.Position }

@@ -11,7 +11,7 @@ const maxStackTraceBytes = 4 << 10
 // stackTraceOf returns the stack of a panic, or the error as %+v prints it if that adds something. Both begin with the frames
 // where the failure began, so the end is cut off.
 func stackTraceOf(err error) string {
-	if panicked := (*panicError)(nil); errors.As(err, &panicked) {
+	if panicked, ok := errors.AsType[*panicError](err); ok {
 		stack := string(panicked.stack)
 		// The frames before this one are those of the recovery.
 		if start := strings.Index(stack, "\npanic("); start >= 0 {

@@ -186,8 +186,7 @@ func runWorker(
 	// With two senders, one request that hangs does not hold up all acks.
 	var background sync.WaitGroup
 	for _, loop := range []func(){w.keepLeases, w.sendVerdicts, w.sendVerdicts} {
-		background.Add(1)
-		go func() { defer background.Done(); loop() }()
+		background.Go(loop)
 	}
 	defer func() {
 		if len(w.held()) > 0 {

@@ -102,7 +102,7 @@ func (d *driver) result(ctx context.Context, c command) (object, error) {
 	ctx, cancel := context.WithTimeout(ctx, millis(*c.TimeoutMS))
 	defer cancel()
 	output, err := d.client.WaitResult(ctx, c.messageRef())
-	if dead := (*ticketrail.DeadLetterError)(nil); errors.As(err, &dead) {
+	if dead, ok := errors.AsType[*ticketrail.DeadLetterError](err); ok {
 		return object{"code": dead.Code, "text": dead.Text}, nil
 	} else if errors.Is(err, context.DeadlineExceeded) {
 		return object{}, nil

@@ -104,7 +104,7 @@ func expectRows(t *testing.T, db *sql.DB, id string, want int) {
 func expect(t *testing.T, what string, err error, want string) {
 	t.Helper()
 	got := fmt.Sprint(err)
-	if verdict := (*ticketrail.TaskError)(nil); errors.As(err, &verdict) && verdict.Code() == "UNAVAILABLE" {
+	if verdict, ok := errors.AsType[*ticketrail.TaskError](err); ok && verdict.Code() == "UNAVAILABLE" {
 		got = "outage"
 	} else if verdict != nil {
 		got = verdict.Code() + ": " + got

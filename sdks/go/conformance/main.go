@@ -330,9 +330,7 @@ func (d *driver) together(c command) object {
 	results := make([]object, len(c.Calls))
 	var running sync.WaitGroup
 	for index, call := range c.Calls {
-		running.Add(1)
-		go func() {
-			defer running.Done()
+		running.Go(func() {
 			ctx, cancel := context.WithCancel(call.context())
 			defer cancel()
 			if call.CancelMS != nil {
@@ -349,7 +347,7 @@ func (d *driver) together(c command) object {
 			if c.Times == 0 {
 				emit(object{"event": "ended", "index": index})
 			}
-		}()
+		})
 	}
 	running.Wait()
 	return object{"results": results}

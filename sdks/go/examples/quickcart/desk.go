@@ -37,7 +37,7 @@ func (d *desk) recorded(handle handler) handler {
 	return func(ctx context.Context, order order, call *ticketrail.Call) (any, error) {
 		output, failure := handle(ctx, order, call)
 		code := ""
-		if known := (*ticketrail.TaskError)(nil); errors.As(failure, &known) {
+		if known, ok := errors.AsType[*ticketrail.TaskError](failure); ok {
 			code = known.Code()
 		} else if failure != nil {
 			code = "ERROR"

@@ -16,7 +16,6 @@ import (
 	"github.com/bufbuild/protocompile"
 	gengo "google.golang.org/protobuf/cmd/protoc-gen-go/internal_gengo"
 	"google.golang.org/protobuf/compiler/protogen"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protodesc"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
@@ -65,10 +64,10 @@ func generate(dir string) (string, error) {
 		return "", err
 	}
 	copied := &copier{seen: map[protoreflect.FullName]bool{}, file: &descriptorpb.FileDescriptorProto{
-		Name:    proto.String("ticketrail/gosdk/wire.proto"),
-		Package: proto.String(private),
-		Syntax:  proto.String("proto3"),
-		Options: &descriptorpb.FileOptions{GoPackage: proto.String(goPackage)},
+		Name:    new("ticketrail/gosdk/wire.proto"),
+		Package: new(private),
+		Syntax:  new("proto3"),
+		Options: &descriptorpb.FileOptions{GoPackage: new(goPackage)},
 	}}
 	var paths []string
 	for _, file := range files {
@@ -140,7 +139,7 @@ func (c *copier) add(kind protoreflect.Descriptor) {
 func renamed(message *descriptorpb.DescriptorProto) *descriptorpb.DescriptorProto {
 	for _, field := range message.Field {
 		if name, ok := strings.CutPrefix(field.GetTypeName(), "."+public+"."); ok {
-			field.TypeName = proto.String("." + private + "." + name)
+			field.TypeName = new("." + private + "." + name)
 		}
 	}
 	for _, nested := range message.NestedType {
