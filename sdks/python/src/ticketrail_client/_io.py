@@ -4,8 +4,6 @@ A forked child has the parent's sockets, but not this thread. It gives up the so
 of its own when it needs one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib
@@ -19,7 +17,7 @@ import threading
 import weakref
 from collections.abc import Callable, Collection, Coroutine, Iterator
 from time import monotonic
-from typing import Any
+from typing import Any, NamedTuple
 
 from ._dial import dial
 
@@ -34,15 +32,36 @@ _SETTINGS_FRAME = b"\x04"
 _FORK_PATIENCE = 2
 
 
+class _Running(NamedTuple):
+    """What asyncio keeps for each thread. A task can go on only while its loop, and no other task, is there."""
+
+    loop: asyncio.AbstractEventLoop | None = None
+    task: asyncio.Task[Any] | None = None
+
+
+def _swap_running(new: _Running) -> _Running:
+    running = asyncio._get_running_loop()
+    task = None if running is None else asyncio.current_task()
+    if task is not None:
+        asyncio._leave_task(task.get_loop(), task)
+    asyncio._set_running_loop(new.loop)
+    if new.task is not None:
+        asyncio._enter_task(new.task.get_loop(), new.task)
+    return _Running(running, task)
+
+
 @contextlib.contextmanager
 def hidden_loop() -> Iterator[None]:
-    """For a wait on the I/O thread. Under gevent that is a greenlet, and the others must not take its loop for their own."""
+    """For a wait on the I/O thread. Under gevent that is a greenlet, and the others must find asyncio as they left it."""
     running = asyncio._get_running_loop()
-    asyncio._set_running_loop(None)
+    if not isinstance(running, Loop):
+        yield
+        return
+    ours = _swap_running(running.displaced)
     try:
         yield
     finally:
-        asyncio._set_running_loop(running)
+        running.displaced = _swap_running(ours)
 
 
 class _Selector(_StatelessSelector):
@@ -107,6 +126,8 @@ class Loop(asyncio.SelectorEventLoop):
     def __init__(self) -> None:
         self.selector = _Selector()
         self.sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
+        # What another greenlet was running when this loop last woke.
+        self.displaced = _Running()
         super().__init__(self.selector)
         self.set_debug(False)
 
