@@ -4,8 +4,6 @@ With psycopg and Django, a transaction must have begun. SQLAlchemy begins one at
 would prove nothing there: instead, a row that nobody commits or rolls back is logged.
 """
 
-from __future__ import annotations
-
 import contextlib
 import contextvars
 import inspect

@@ -1,7 +1,5 @@
 """The outbox of the client for asyncio."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import Unpack
 

@@ -1,7 +1,5 @@
 """A plugin that Alembic loads from 1.18 on. The outbox and the inbox have no models, so `--autogenerate` would drop them."""
 
-from __future__ import annotations
-
 import logging
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Bodies: values to JSON, and JSON to the type that a handler's annotation names."""
 
-from __future__ import annotations
-
 import collections.abc
 import contextlib
 import dataclasses

@@ -1,7 +1,5 @@
 """How many connections of a pool the handlers of all workers may hold. A budget is used only on the I/O thread."""
 
-from __future__ import annotations
-
 import os
 import weakref
 from collections.abc import Callable, Hashable

@@ -1,7 +1,5 @@
 """The calls that `Client` and `AsyncClient` share. They run on the I/O thread."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from time import monotonic

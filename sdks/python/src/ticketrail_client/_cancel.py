@@ -1,7 +1,5 @@
 """What a request to stop interrupts: the task of an `async def` handler, or the statement of a `def` one."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

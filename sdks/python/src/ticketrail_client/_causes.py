@@ -1,7 +1,5 @@
 """What an exception's chain of causes says about a failure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from ._errors import DependencyUnavailableError, NoEffectError, PermanentError, TaskError

@@ -1,7 +1,5 @@
 """What is sent: messages, events, changes of sagas, and commits of them. All are encoded at once, on the caller's thread."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Mapping, MutableMapping, Sequence
 from datetime import datetime, timedelta

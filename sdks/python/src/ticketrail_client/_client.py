@@ -1,7 +1,5 @@
 """The blocking client."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
 from typing import Self, Unpack

@@ -6,8 +6,6 @@
 - An undo that a migration has added or moved believes its saga, unless the inbox knows of an effect or of an undo.
 """
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from datetime import datetime, timedelta
 from functools import partial

@@ -1,7 +1,5 @@
 """One call over all its attempts: request ids, retries and deadlines. The coroutines here run on the I/O thread."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import os
@@ -9,7 +7,7 @@ import random
 import weakref
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from time import monotonic
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from . import _io, _pb, _time, _trace
 from ._errors import RefusedError, TicketrailError, UnavailableError, UnknownOutcomeError, is_too_large
@@ -19,9 +17,7 @@ from ._routes import Routes
 from ._sends import Sends
 from ._settings import ClientSettings, format_address
 from ._tokens import Admission
-
-if TYPE_CHECKING:
-    from ._sharing import Gathering, Kind
+lazy from ._sharing import Gathering, Kind
 
 log = logging.getLogger("ticketrail_client")
 

@@ -1,7 +1,5 @@
 """Tokens and certificates, which can change while a program runs."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import os

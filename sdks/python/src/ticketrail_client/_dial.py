@@ -4,8 +4,6 @@ While a load balancer still lists a node that is gone, one attempt gets no answe
 an attempt that takes long gets company, and the first to end counts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from typing import Any

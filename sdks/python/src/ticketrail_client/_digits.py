@@ -1,7 +1,5 @@
 """The digits of JSON's fractions. A field of a decimal or integer type gets them all, and any other place a plain float."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Callable

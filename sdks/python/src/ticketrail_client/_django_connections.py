@@ -4,8 +4,6 @@ Django keeps a connection with its thread, and a job's thread ends. So with `CON
 kept here. The next job's Django sets it up like a new one, as it does with one from its own pool.
 """
 
-from __future__ import annotations
-
 import collections
 import contextlib
 import os

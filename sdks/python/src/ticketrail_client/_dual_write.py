@@ -1,7 +1,5 @@
 """The warning about a direct call inside a database transaction."""
 
-from __future__ import annotations
-
 import contextlib
 import contextvars
 import logging

@@ -1,7 +1,5 @@
 """The errors of calls, and those that handlers raise."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import timedelta
 

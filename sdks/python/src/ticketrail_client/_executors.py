@@ -3,8 +3,6 @@
 asyncio has no public way to them. This only reads its private attributes, and finds nothing if they are missing.
 """
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextvars

@@ -3,8 +3,6 @@
 The coroutines here never suspend for a `def` handler, so `_io.drive` runs them on a thread of the pool.
 """
 
-from __future__ import annotations
-
 import annotationlib
 import asyncio
 import concurrent.futures

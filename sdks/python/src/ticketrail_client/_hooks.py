@@ -1,16 +1,13 @@
 """Hooks: a program's own code around each send and each handler."""
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
-if TYPE_CHECKING:
-    from ._task import Task
+lazy from ._task import Task
 
 log = logging.getLogger("ticketrail_client")
 

@@ -3,8 +3,6 @@
 Each change takes the record, if there is one, and the inbox's time, and returns the new record. All SDKs share these rules.
 """
 
-from __future__ import annotations
-
 import abc
 import threading
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """Keeps one job's state out of the next, in libraries that expect a request to begin and end. It imports none of them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -10,13 +8,11 @@ import weakref
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from . import _django_connections
 from ._hooks import Hook
-
-if TYPE_CHECKING:
-    from ._task import Job, Task
+lazy from ._task import Job, Task
 
 # Each has a connection, and a loop may run thousands of jobs. Further jobs share these threads.
 _ORM_THREADS = 32

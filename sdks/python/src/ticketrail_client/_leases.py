@@ -1,7 +1,5 @@
 """A worker's leases, from the receive until the settlement is answered. Everything here runs on the I/O thread."""
 
-from __future__ import annotations
-
 import asyncio
 import collections
 import logging

@@ -3,8 +3,6 @@
 Priorities, attempts, delays and backoffs are checked when a change is encoded.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Processed markers: a plain handler, and the record that its message is done, in one transaction."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from . import _contract, _inbox

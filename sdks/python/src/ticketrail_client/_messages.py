@@ -1,7 +1,5 @@
 """The calls about single messages and about a queue's counts. The coroutines run on the I/O thread."""
 
-from __future__ import annotations
-
 from datetime import timedelta
 
 from . import _calls, _pb, _texts, _time

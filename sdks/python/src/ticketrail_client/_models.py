@@ -7,8 +7,6 @@ Pydantic reads a fraction in JSON as a double, whatever its field. If a double c
 - A Decimal or something else, such as a validator that runs first: `_trials` finds out.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import defaultdict

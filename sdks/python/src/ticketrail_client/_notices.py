@@ -1,7 +1,5 @@
 """PostgreSQL's warnings, which its drivers drop. An install gives one if it has left a table as it was."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import Any

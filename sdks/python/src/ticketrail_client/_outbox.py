@@ -1,7 +1,5 @@
 """The outbox of the blocking client."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Unpack
 

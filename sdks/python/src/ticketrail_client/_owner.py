@@ -4,8 +4,6 @@ Once a saga's retention is over, its id can start another one, while the inbox s
 has an owner record, which tells those sagas apart by their start. The first keeps the plain keys, and each later one has its own.
 """
 
-from __future__ import annotations
-
 from datetime import datetime
 from functools import partial
 from typing import NamedTuple

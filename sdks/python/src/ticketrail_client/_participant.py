@@ -1,7 +1,5 @@
 """Participants: workers that carry out the steps of sagas, and undo them."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Awaitable, Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What calls and workers return. Later versions may add fields."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar, Literal, overload

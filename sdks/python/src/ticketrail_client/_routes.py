@@ -6,8 +6,6 @@ has shown the cluster id that came with the hint.
 Everything here runs on the I/O thread.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

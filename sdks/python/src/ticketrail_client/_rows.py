@@ -1,7 +1,5 @@
 """The rows of the outbox. Each is made within the send hooks, and the body of its `with` writes it."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import NamedTuple

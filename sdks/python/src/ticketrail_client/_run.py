@@ -3,8 +3,6 @@
 It lives on the I/O thread, so a handler that blocks its thread or the caller's loop loses no lease.
 """
 
-from __future__ import annotations
-
 import asyncio
 import atexit
 import collections

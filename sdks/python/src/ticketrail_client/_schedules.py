@@ -1,7 +1,5 @@
 """Schedules: recurring messages, events or sagas."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime

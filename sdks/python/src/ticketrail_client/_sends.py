@@ -1,18 +1,13 @@
 """What is sent, made within the send hooks. The body of each `with` makes the call, or writes the row."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, MutableMapping
-from typing import TYPE_CHECKING
+from contextlib import AbstractContextManager
 
 from . import _changes, _dual_write, _pb
 from ._bodies import Codec
 from ._changes import Commit, EventOptions, Message, MessageOptions, StartOptions
 from ._hooks import Hooks, Operation, Outgoing, Via
-
-if TYPE_CHECKING:
-    from contextlib import AbstractContextManager
 
 Headers = MutableMapping[str, str]
 

@@ -1,7 +1,5 @@
 """The options of clients and workers, checked when they are given."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -4,8 +4,6 @@
 no lock.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

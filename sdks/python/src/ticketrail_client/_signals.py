@@ -3,8 +3,6 @@
 A loop's `add_signal_handler` would be deaf while a handler blocks, and could hear the signals of a forked child.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """What the inboxes in PostgreSQL share. They differ in where their connections come from."""
 
-from __future__ import annotations
-
 import abc
 import asyncio
 import random

@@ -1,7 +1,5 @@
 """A transaction of the inbox in PostgreSQL, whichever driver or ORM has its connection."""
 
-from __future__ import annotations
-
 import abc
 import asyncio
 import contextlib

@@ -3,8 +3,6 @@
 Sessions and connections here are the blocking ones, which those for asyncio wrap.
 """
 
-from __future__ import annotations
-
 import weakref
 from collections.abc import Callable
 from typing import Any, Literal

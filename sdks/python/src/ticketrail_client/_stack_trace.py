@@ -1,7 +1,5 @@
 """The stack trace that goes with a failure. It is cut so that the frames where the failure began stay."""
 
-from __future__ import annotations
-
 import os
 import sys
 import traceback

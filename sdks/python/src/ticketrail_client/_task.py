@@ -1,7 +1,5 @@
 """What a handler gets beside its body, and what it returns."""
 
-from __future__ import annotations
-
 import asyncio
 import builtins
 import math

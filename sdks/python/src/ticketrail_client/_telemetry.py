@@ -1,20 +1,16 @@
 """The hook that makes OpenTelemetry's messaging spans and metrics. It is imported only if OpenTelemetry is installed."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from time import monotonic
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from opentelemetry import metrics, trace
 
 from . import _causes, _trace
 from ._errors import RefusedError, TaskError, UnavailableError, UnknownOutcomeError
 from ._hooks import Hook, Outgoing
-
-if TYPE_CHECKING:
-    from ._task import Task
+lazy from ._task import Task
 
 _SCOPE = "ticketrail-client"
 # The buckets that the semantic conventions advise, in seconds.

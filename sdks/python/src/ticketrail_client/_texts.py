@@ -1,7 +1,5 @@
 """Arguments that must be text. protobuf refuses an int or a UUID too, but does not say which argument it was."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The threads of `def` handlers."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Durations and times. The API takes seconds or a timedelta, and a datetime with a time zone."""
 
-from __future__ import annotations
-
 import math
 from datetime import UTC, datetime, timedelta
 

@@ -1,7 +1,5 @@
 """Which token an attempt carries, and what follows from its refusal. But for the first reading, this runs on the I/O thread."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """OpenTelemetry's context, if that is installed: messages carry the current span, and handlers continue it."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Mapping
 

@@ -8,8 +8,6 @@ and either counts only if nothing but those digits changes the result:
 - The JSON is validated with fractions quoted. A quote is kept if it changes nothing but digits.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import math

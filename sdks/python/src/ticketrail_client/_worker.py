@@ -1,7 +1,5 @@
 """Workers, as a program starts and stops them."""
 
-from __future__ import annotations
-
 import asyncio
 import concurrent.futures
 import contextlib

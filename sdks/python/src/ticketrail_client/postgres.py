@@ -1,7 +1,5 @@
 """The inbox in PostgreSQL, through psycopg. It needs the extra `postgres`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

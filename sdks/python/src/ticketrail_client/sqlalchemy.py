@@ -1,7 +1,5 @@
 """An inbox whose transactions are those of SQLAlchemy 2, blocking or with asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

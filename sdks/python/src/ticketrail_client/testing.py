@@ -1,7 +1,5 @@
 """Help for your tests: run a handler without a server, or start a real `rail`."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools

@@ -1,7 +1,5 @@
 """One process of the worker command."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

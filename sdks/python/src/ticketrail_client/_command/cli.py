@@ -1,7 +1,5 @@
 """The command line, which Django's `ticketrail_worker` shares."""
 
-from __future__ import annotations
-
 import argparse
 import math
 import os

@@ -1,7 +1,5 @@
 """The health probe of the worker command."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

@@ -1,7 +1,5 @@
 """What the supervisor and its processes share."""
 
-from __future__ import annotations
-
 import ctypes
 import logging
 from dataclasses import dataclass

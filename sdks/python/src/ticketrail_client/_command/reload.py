@@ -1,7 +1,5 @@
 """Watches a program's files, for `--reload`. It needs the extra `reload`."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

@@ -1,7 +1,5 @@
 """Keeps the processes of the worker command running, and ends those whose handlers exceed their time."""
 
-from __future__ import annotations
-
 import contextlib
 import multiprocessing
 import multiprocessing.connection

@@ -1,7 +1,5 @@
 """Projects with several databases. Only one has our tables, and the `atomic` blocks of two know nothing of each other."""
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 import itertools

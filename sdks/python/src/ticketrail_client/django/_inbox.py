@@ -1,7 +1,5 @@
 """An inbox whose transactions are those of Django's ORM."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import AsyncIterator, Sequence
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """The project's client and outbox, as the setting `TICKETRAIL` describes them."""
 
-from __future__ import annotations
-
 import functools
 from typing import Any
 

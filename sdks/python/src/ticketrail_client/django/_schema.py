@@ -1,7 +1,5 @@
 """How Django creates the outbox and the inbox."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from django.db import connections, migrations, router

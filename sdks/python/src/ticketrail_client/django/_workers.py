@@ -1,7 +1,5 @@
 """The workers of a project: those of `TICKETRAIL["WORKERS"]`, and those of its task backends."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

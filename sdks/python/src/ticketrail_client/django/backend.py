@@ -1,7 +1,5 @@
 """A backend for Django's tasks: `django.tasks`, or before Django 6 its backport `django-tasks`."""
 
-from __future__ import annotations
-
 import importlib
 import json
 import math

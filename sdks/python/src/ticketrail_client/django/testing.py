@@ -1,7 +1,5 @@
 """Help for the tests of a Django project: a real node with the relay, and the project's workers."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
