@@ -9,7 +9,10 @@ import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.Iterator;
 import java.util.List;
+import java.util.Map;
 import java.util.regex.Pattern;
 import javax.tools.ToolProvider;
 import org.junit.jupiter.api.Test;
@@ -68,9 +71,12 @@ class CheckoutTest {
     @Test
     void theExamplesCompile(@TempDir Path directory) throws IOException {
         String blocks = "(?s)```java\n(.*?)```";
-        List<String> sources = new ArrayList<>(found(blocks, "sdks/java/README.md"));
-        sources.addAll(found(blocks, "docs/tutorial/first-saga-java.md"));
-        sources.add("""
+        Map<String, String> sources = new HashMap<>();
+        for (String page : List.of("sdks/java/README.md", "docs/tutorial/first-saga-java.md")) {
+            Iterator<String> names = found("Save this as `src/main/java/(\\w+\\.java)`", page).iterator();
+            found(blocks, page).forEach(source -> sources.put(names.next(), source));
+        }
+        sources.put("Manual.java", """
                 import static org.junit.jupiter.api.Assertions.assertEquals;
                 import com.fasterxml.jackson.databind.ObjectMapper;
                 import io.github.ticketrail.client.*;
@@ -99,9 +105,8 @@ class CheckoutTest {
                     }
                 }""".formatted(String.join("}{", found(blocks, "docs/how-to/use-from-java.md"))));
         List<String> arguments = new ArrayList<>(List.of("-Xlint:all", "-Werror", "-proc:none", "-d", directory.toString()));
-        for (String source : sources) {
-            String name = source.replaceFirst("(?s).*public class (\\w+).*", "$1.java");
-            arguments.add(Files.writeString(directory.resolve(name), source).toString());
+        for (var source : sources.entrySet()) {
+            arguments.add(Files.writeString(directory.resolve(source.getKey()), source.getValue()).toString());
         }
         ByteArrayOutputStream printed = new ByteArrayOutputStream();
         assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, printed, printed, arguments.toArray(String[]::new)),
