@@ -7,7 +7,11 @@ import { createRequire } from "node:module";
 import { text } from "node:stream/consumers";
 
 const [packages, redirectUri, tokenSeconds] = process.argv.slice(2);
-const { default: Provider } = await import(createRequire(`${packages}/`).resolve("oidc-provider"));
+const { resolve } = createRequire(`${packages}/`);
+const { default: Provider } = await import(resolve("oidc-provider"));
+const { createMemoryAdapter } = await import(resolve("oidc-provider/lib/adapters/memory_adapter.js"));
+// One store for all providers, so that sessions outlast a rotation of the keys.
+const adapter = createMemoryAdapter();
 
 const GROUPS = { ann: ["staff", "on-call"], bob: ["sales"], kim: ["kitchen"], pat: ["post"] };
 // Enough to need more than one cookie.
@@ -21,6 +25,7 @@ const newKeys = () => Object.entries(KINDS).map(([alg, kind]) => ({ alg, kid: ra
 function newProvider() {
   const shared = { grant_types: ["authorization_code", "refresh_token"], redirect_uris: [redirectUri] };
   const provider = new Provider(url, {
+    adapter,
     jwks: { keys: keys.map(({ kid, privateKey }) => ({ ...privateKey.export({ format: "jwk" }), kid })) },
     clients: [
       { ...shared, client_id: "ticketrail-console", client_secret: "a secret: with+signs" },
