@@ -54,7 +54,7 @@ impl Packages {
         self.prepare(&workspace.root().join(self.list), &folder).map_err(|problem| {
             format!(
                 "expected the packages of {}, but {problem}\n  Debian, Ubuntu: sudo apt-get install python3-venv    elsewhere: \
-                 Python 3.10 or later with venv and pip",
+                 Python 3.11 or later with venv and pip",
                 self.list
             )
         })?;

@@ -1,5 +1,5 @@
 //! The toolchains of the SDKs, and the Node of other tests. The machine's own is used if it is new enough. Otherwise one from conda-forge is installed next to
-//! the build: Debian 12's Go and Node are too old.
+//! the build: those of Debian 12 are too old.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -14,6 +14,10 @@ use crate::workspace::Workspace;
 
 /// The folder with the Go modules.
 const GO: &str = "sdks/go";
+/// The Go of conda-forge is older than the modules need, and downloads this one.
+const GO_TOOLCHAIN: &str = "go1.27.5";
+/// The same for Maven.
+const MAVEN: &str = "3.10.3";
 
 /// The compiler or interpreter of a language, with its build tool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -121,29 +125,29 @@ impl Toolchain {
                 vec![need("Go", "go", &["version"], "go version go", oldest.0)]
             }
             Toolchain::Java => vec![
-                need("a JDK", "javac", &["-version"], "javac ", [17, 0, 0]),
+                need("a JDK", "javac", &["-version"], "javac ", [25, 0, 0]),
+                need("Maven", "mvn", &["--batch-mode", "--version"], "Apache Maven ", [3, 10, 0]),
                 // Maven takes the JDK of JAVA_HOME, which may be another than the one on PATH.
-                need("Maven on a JDK", "mvn", &["--batch-mode", "--version"], "Java version: ", [17, 0, 0]),
+                need("Maven on a JDK", "mvn", &["--batch-mode", "--version"], "Java version: ", [25, 0, 0]),
             ],
             Toolchain::Node => vec![
-                // The SDK runs on an older Node 20, but ESLint does not.
-                need("Node", "node", &["--version"], "v", [20, 19, 0]),
-                need("npm", "npm", &["--version"], "", [9, 0, 0]),
+                need("Node", "node", &["--version"], "v", [26, 0, 0]),
+                need("npm", "npm", &["--version"], "", [11, 0, 0]),
             ],
             Toolchain::Python => {
                 let args = &["-c", "import ensurepip, sys, venv; print(sys.version)"];
-                vec![need("Python", "python3", args, "", [3, 10, 0])]
+                vec![need("Python", "python3", args, "", [3, 15, 0])]
             }
         })
     }
 
-    /// Its folder, and its packages on conda-forge. `None` for Python, which the installer itself needs.
-    fn packages(self) -> Option<(&'static str, &'static [&'static str])> {
+    /// Its folder, and its packages on conda-forge.
+    fn packages(self) -> (&'static str, &'static [&'static str]) {
         match self {
-            Toolchain::Go => Some(("go", &["go-nocgo==1.26.3"])),
-            Toolchain::Java => Some(("java", &["openjdk==17.0.18", "maven==3.9.16"])),
-            Toolchain::Node => Some(("node", &["nodejs==22.22.3"])),
-            Toolchain::Python => None,
+            Toolchain::Go => ("go", &["go-nocgo==1.26.3"]),
+            Toolchain::Java => ("java", &["openjdk==25.0.2", "maven==3.9.16"]),
+            Toolchain::Node => ("node", &["nodejs==26.10.0"]),
+            Toolchain::Python => ("python", &["python==3.15.1"]),
         }
     }
 
@@ -153,9 +157,7 @@ impl Toolchain {
         let check = |environment: &Environment| needs.iter().try_for_each(|need| need.check(environment));
         let mut environment = Environment::default();
         let Err(missing) = check(&environment) else { return Ok(environment) };
-        let Some((name, packages)) = self.packages() else {
-            return Err(format!("{missing}\n  It must have `venv`. Debian, Ubuntu: sudo apt-get install python3-venv"));
-        };
+        let (name, packages) = self.packages();
         let folder = workspace.target().join("toolchains").join(name);
         let installed =
             python::DEPLOY_TOOLS.ensure(workspace).and_then(|python| conda::provide(packages, &folder, &python));
@@ -165,14 +167,35 @@ impl Toolchain {
         environment.add_folder(if self == Toolchain::Node { links_to_node(&folder)? } else { folder.join("bin") });
         // The caller's variables may name the toolchain that is too old.
         match self {
-            Toolchain::Go => environment.variables.push(("GOROOT", folder.join("go").into())),
-            Toolchain::Java => environment.variables.push(("JAVA_HOME", folder.join("lib/jvm").into())),
+            Toolchain::Go => {
+                environment.add_variable("GOROOT", folder.join("go"));
+                environment.add_variable("GOTOOLCHAIN", GO_TOOLCHAIN);
+            }
+            Toolchain::Java => {
+                environment.add_variable("JAVA_HOME", folder.join("lib/jvm"));
+                let maven = newer_maven(&folder, &environment)?;
+                environment.folders.insert(0, maven);
+            }
             Toolchain::Node | Toolchain::Python => {}
         }
         check(&environment)
             .map_err(|problem| format!("{problem}, even with {}; see {}", packages.join(", "), file!()))?;
         Ok(environment)
     }
+}
+
+/// Lets the Maven in `environment` unpack [`MAVEN`] into `prefix`. Returns the folder of its programs.
+fn newer_maven(prefix: &Path, environment: &Environment) -> Result<PathBuf, String> {
+    let (home, mark) = (prefix.join(format!("apache-maven-{MAVEN}")), prefix.join(format!("unpacked-maven-{MAVEN}")));
+    if !mark.exists() {
+        let mut mvn = Command::new("mvn");
+        environment.apply(&mut mvn);
+        mvn.args(["--batch-mode", "org.apache.maven.plugins:maven-dependency-plugin:3.11.0:unpack"]);
+        mvn.arg(format!("-Dartifact=org.apache.maven:apache-maven:{MAVEN}:tar.gz:bin"));
+        files::output(mvn.arg(format!("-DoutputDirectory={}", prefix.display())).current_dir(prefix))?;
+        files::write(&mark, "")?;
+    }
+    Ok(home.join("bin"))
 }
 
 /// A folder with links to Node's own programs in `prefix`. All tests get it on their PATH, and `bin` has others too, such as an
