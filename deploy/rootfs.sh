@@ -50,8 +50,8 @@ for applet in $applets; do
     [[ $applet == busybox ]] || ln -s busybox "$root/usr/bin/$applet"
 done
 
-# The libraries are this machine's, since the program was linked with them.
-needed=$(ldd "$rail" "$busybox")
+# The libraries are this machine's, since the program was linked with them. Debian's come before those of another compiler.
+needed=$(LD_LIBRARY_PATH=/lib/$(uname --machine)-linux-gnu ldd "$rail" "$busybox")
 [[ $needed != *"not found"* ]] || fail "expected all libraries of $rail on this machine, but:"$'\n'"$needed"
 libraries=$(grep --only-matching '/[^ ]* (0x' <<<"$needed" | cut --delimiter=' ' --fields=1 | sort --unique)
 for library in $libraries; do
