@@ -59,10 +59,10 @@ fn profdata(workspace: &Workspace) -> Result<PathBuf, String> {
 /// Compiles the Rust code with these `flags`, one in each line.
 fn compile(workspace: &Workspace, host: &str, flags: &str) -> Result<PathBuf, String> {
     let target = workspace.target().join("pgo");
-    let (crates, last_flags) = (target.join(host).join("release-lto/deps"), target.join("flags"));
-    // Cargo does not see the flags. It builds again what is missing, and keeps what build scripts have compiled.
-    if crates.exists() && !files::read(&last_flags).is_ok_and(|last| last == flags) {
-        fs::remove_dir_all(&crates).map_err(failed("remove", &crates))?;
+    let (units, last_flags) = (target.join(host).join("release-lto/build"), target.join("flags"));
+    // Cargo does not see the flags. It builds again what is missing.
+    if units.exists() && !files::read(&last_flags).is_ok_and(|last| last == flags) {
+        remove_crates(&units)?;
     }
     files::write(&last_flags, flags)?;
     let mut cargo = workspace.cargo("build");
@@ -70,6 +70,22 @@ fn compile(workspace: &Workspace, host: &str, flags: &str) -> Result<PathBuf, St
     cargo.args(["--message-format", "json-render-diagnostics", "--target-dir"]).arg(&target);
     cargo.env("RUSTC_WRAPPER", workspace.root().join(".cargo/pgo")).env("TICKETRAIL_PGO_FLAGS", flags);
     built(&mut cargo, "rail")
+}
+
+/// Removes the compiled crates in Cargo's folder of `units`, and keeps what build scripts have compiled. Each unit is a folder
+/// `PACKAGE/HASH`, which has `run` if it is the run of a build script.
+fn remove_crates(units: &Path) -> Result<(), String> {
+    let within = |folder: &Path| {
+        let paths = fs::read_dir(folder)
+            .and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>, _>>());
+        paths.map_err(failed("read", folder))
+    };
+    for package in within(units)? {
+        for unit in within(&package)?.iter().filter(|unit| !unit.join("run").exists()) {
+            fs::remove_dir_all(unit).map_err(failed("remove", unit))?;
+        }
+    }
+    Ok(())
 }
 
 /// Runs the loads against a cluster of so many `nodes`. Each process writes into `counts` as it ends.
@@ -101,4 +117,35 @@ fn train(rail: &Path, nodes: usize, folder: &Path, counts: &Path) -> Result<(), 
 fn free_addresses(count: usize) -> std::io::Result<Vec<String>> {
     let listeners = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
     listeners.iter().map(|listener| Ok(listener.local_addr()?.to_string())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Otherwise a new layout of Cargo's would leave the program with its counters.
+    #[test]
+    fn cargo_compiles_a_removed_crate_again_but_does_not_run_its_build_script() -> Result<(), String> {
+        let project = Scratch::new("pgo-layout")?;
+        let script =
+            r#"fn main() { println!("cargo::rerun-if-changed=build.rs"); std::fs::write("ran", "").unwrap(); }"#;
+        let manifest = "[package]\nname = 'a'\nedition = '2024'\n[workspace]";
+        for (name, text) in [("Cargo.toml", manifest), ("build.rs", script), ("src/lib.rs", "")] {
+            files::write(&project.0.join(name), text)?;
+        }
+        let host = output(Command::new("rustc").args(["--print", "host-tuple"]))?;
+        let mut cargo = Command::new("cargo");
+        cargo.args(["build", "--message-format", "json", "--target-dir", "target", "--target", host.trim()]);
+        output(cargo.current_dir(&project.0))?;
+        let ran = project.0.join("ran");
+        fs::remove_file(&ran).map_err(failed("remove", &ran))?;
+        remove_crates(&project.0.join("target").join(host.trim()).join("debug/build"))?;
+        let messages = output(&mut cargo)?;
+        assert!(
+            messages.lines().any(|line| line.contains("liba.rlib") && line.contains(r#""fresh":false"#)),
+            "{messages}"
+        );
+        assert!(!ran.exists());
+        Ok(())
+    }
 }
