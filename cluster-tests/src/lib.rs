@@ -29,3 +29,6 @@ pub mod server;
 pub mod size;
 
 pub use ticketrail_demo::ports;
+
+// Only for its features: see Cargo.toml.
+use goldenscript as _;

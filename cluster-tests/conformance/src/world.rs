@@ -143,6 +143,7 @@ fn access(rules: &BTreeMap<String, String>) -> String {
 
 /// The two sides of a proxy. It shows the nodes' certificate.
 fn tls(dir: &Path) -> anyhow::Result<(TlsAcceptor, TlsConnector)> {
+    #[expect(deprecated, reason = "all our TLS uses ring, which has no post-quantum key exchange")]
     let provider = Arc::new(ring::default_provider());
     let chain = vec![CertificateDer::from_pem_file(dir.join("node.pem"))?];
     let server = ServerConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions()?;

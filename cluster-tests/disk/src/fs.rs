@@ -5,12 +5,12 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, UNIX_EPOCH};
 
 use fuser::{
-    BsdFileFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, LockOwner, OpenFlags,
-    RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyLseek, ReplyOpen,
-    ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, LockOwner, Mode,
+    OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyLseek,
+    ReplyOpen, ReplyStatfs, ReplyWrite, Request, SecurityContext, SetAttr, TimeOrNow, WriteFlags,
 };
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, OFlag};
@@ -60,8 +60,8 @@ impl Fs {
     }
 }
 
-fn owner(request: &Request, mode: u32) -> Owner {
-    Owner { mode, uid: request.uid(), gid: request.gid() }
+fn owner(made_by: fuser::Owner, mode: u32) -> Owner {
+    Owner { mode, uid: made_by.uid, gid: made_by.gid }
 }
 
 fn fuse_errno(errno: Errno) -> fuser::Errno {
@@ -121,7 +121,7 @@ fn time_spec(time: Option<TimeOrNow>) -> TimeSpec {
 }
 
 impl Filesystem for Fs {
-    fn destroy(&mut self) {
+    fn destroy(&self) {
         self.shared.end();
     }
 
@@ -141,20 +141,12 @@ impl Filesystem for Fs {
         &self,
         _req: &Request,
         ino: INodeNo,
-        mode: Option<u32>,
-        uid: Option<u32>,
-        gid: Option<u32>,
-        size: Option<u64>,
-        atime: Option<TimeOrNow>,
-        mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
+        changes: SetAttr,
         _fh: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<BsdFileFlags>,
+        _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
+        let SetAttr { mode, uid, gid, size, atime, mtime, .. } = changes;
         let change = |disk: &mut Disk| {
             disk.kind(ino.0)?;
             if let Some(size) = size {
@@ -162,7 +154,7 @@ impl Filesystem for Fs {
             }
             let path = disk.objects().path(ino.0);
             if let Some(mode) = mode {
-                disk.objects().set_mode(ino.0, mode).map_err(errno)?;
+                disk.objects().set_mode(ino.0, mode.bits().into()).map_err(errno)?;
             }
             if uid.is_some() || gid.is_some() {
                 lchown(&path, uid, gid).map_err(errno)?;
@@ -193,28 +185,48 @@ impl Filesystem for Fs {
 
     fn mknod(
         &self,
-        req: &Request,
+        _req: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _umask: u32,
+        kind: FileType,
+        mode: Mode,
+        _umask: Mode,
         _rdev: u32,
+        made_by: fuser::Owner,
+        _labels: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
-        const TYPE: u32 = 0o170_000;
-        const REGULAR: u32 = 0o100_000;
-        if mode & TYPE != REGULAR && mode & TYPE != 0 {
+        if kind != FileType::RegularFile {
             return reply.error(fuser::Errno::EPERM);
         }
-        self.new_entry(parent, name, reply, |disk, dir| disk.create(dir, name, owner(req, mode)));
+        self.new_entry(parent, name, reply, |disk, dir| disk.create(dir, name, owner(made_by, mode.bits().into())));
     }
 
-    fn mkdir(&self, req: &Request, parent: INodeNo, name: &OsStr, mode: u32, _umask: u32, reply: ReplyEntry) {
-        self.new_entry(parent, name, reply, |disk, dir| disk.make_dir(dir, name, owner(req, mode)));
+    fn mkdir(
+        &self,
+        _req: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: Mode,
+        _umask: Mode,
+        made_by: fuser::Owner,
+        _labels: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
+        self.new_entry(parent, name, reply, |disk, dir| disk.make_dir(dir, name, owner(made_by, mode.bits().into())));
     }
 
-    fn symlink(&self, req: &Request, parent: INodeNo, name: &OsStr, target: &Path, reply: ReplyEntry) {
-        self.new_entry(parent, name, reply, |disk, dir| disk.make_symlink(dir, name, target, owner(req, 0o777)));
+    fn symlink(
+        &self,
+        _req: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        target: &Path,
+        made_by: fuser::Owner,
+        _labels: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
+        self.new_entry(parent, name, reply, |disk, dir| disk.make_symlink(dir, name, target, owner(made_by, 0o777)));
     }
 
     fn unlink(&self, _req: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
@@ -233,6 +245,7 @@ impl Filesystem for Fs {
         newparent: INodeNo,
         newname: &OsStr,
         flags: RenameFlags,
+        _made_by: Option<fuser::Owner>,
         reply: ReplyEmpty,
     ) {
         if !RenameFlags::RENAME_NOREPLACE.contains(flags) {
@@ -253,7 +266,7 @@ impl Filesystem for Fs {
         answer_entry(reply, linked);
     }
 
-    fn open(&self, _req: &Request, ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _req: &Request, ino: INodeNo, _flags: OpenFlags, _kill_suid_gid: bool, reply: ReplyOpen) {
         match self.act(Op::Open, At::Ino(ino.0), |disk| disk.open(ino.0)) {
             Ok(handle) => reply.opened(FileHandle(handle), FopenFlags::empty()),
             Err(errno) => reply.error(fuse_errno(errno)),
@@ -262,16 +275,19 @@ impl Filesystem for Fs {
 
     fn create(
         &self,
-        req: &Request,
+        _req: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        _umask: u32,
-        _flags: i32,
+        mode: Mode,
+        _umask: Mode,
+        _flags: OpenFlags,
+        _kill_suid_gid: bool,
+        made_by: fuser::Owner,
+        _labels: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let created = self.act(Op::Create, At::Name(parent.0, name), |disk| {
-            let ino = disk.create(parent.0, name, owner(req, mode))?;
+            let ino = disk.create(parent.0, name, owner(made_by, mode.bits().into()))?;
             Ok((disk.open(ino)?, disk.attributes(ino)?))
         });
         match created {
@@ -404,20 +420,27 @@ impl Filesystem for Fs {
         fh: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
-        answer(reply, self.act(Op::Resize, At::Ino(ino.0), |disk| disk.allocate(fh.0, offset, length, mode)));
+        answer(reply, self.act(Op::Resize, At::Ino(ino.0), |disk| disk.allocate(fh.0, offset, length, mode.bits())));
     }
 
-    fn lseek(&self, _req: &Request, _ino: INodeNo, fh: FileHandle, offset: i64, whence: i32, reply: ReplyLseek) {
+    fn lseek(
+        &self,
+        _req: &Request,
+        _ino: INodeNo,
+        fh: FileHandle,
+        offset: u64,
+        whence: fuser::Whence,
+        reply: ReplyLseek,
+    ) {
         let whence = match whence {
-            w if w == Whence::SeekData as i32 => Whence::SeekData,
-            w if w == Whence::SeekHole as i32 => Whence::SeekHole,
-            _ => return reply.error(fuser::Errno::EINVAL),
+            fuser::Whence::Data => Whence::SeekData,
+            fuser::Whence::Hole => Whence::SeekHole,
         };
-        match self.shared.disk().seek(fh.0, offset, whence) {
-            Ok(offset) => reply.offset(offset),
+        match self.shared.disk().seek(fh.0, offset.cast_signed(), whence) {
+            Ok(offset) => reply.offset(offset.cast_unsigned()),
             Err(errno) => reply.error(fuse_errno(errno)),
         }
     }

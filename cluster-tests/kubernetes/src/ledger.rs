@@ -80,7 +80,7 @@ impl Figures {
             some("acknowledged messages were lost", &self.lost),
             some("messages were enqueued twice", &self.doubled),
             some("sends failed", &self.failed).filter(|_| is_seamless),
-            Some(slow).filter(|_| is_seamless && *longest > LONGEST_SEND),
+            (is_seamless && *longest > LONGEST_SEND).then_some(slow),
         ];
         breaches.into_iter().flatten().collect()
     }

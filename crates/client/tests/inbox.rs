@@ -21,7 +21,7 @@ fn key(number: u64) -> String {
 /// Writes numbers from `first` on, and tells each as soon as it is safe.
 async fn write(folder: &Path, first: u64) {
     let inbox = FileInbox::open(folder.join("inbox")).expect("an inbox");
-    for number in first.. {
+    for number in first..=u64::MAX {
         // Large enough that the file is written anew every now and then.
         let result = vec![b'x'; 16 << 10].into();
         let change = move |_, now| (Record { state: State::Done { result }, epoch: number, changed_at: now }, ());

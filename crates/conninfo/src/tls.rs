@@ -114,6 +114,7 @@ impl Tls {
     }
 
     fn config(&self) -> Result<ClientConfig, Error> {
+        #[expect(deprecated, reason = "all our TLS uses ring, which has no post-quantum key exchange")]
         let (conninfo, provider) = (&self.conninfo, Arc::new(ring::default_provider()));
         if self.mode == Mode::VerifyFull && self.host.is_empty() {
             return Err(Error::invalid("a name in host for sslmode=verify-full", "only hostaddr"));

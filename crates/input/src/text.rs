@@ -25,7 +25,7 @@ pub(crate) fn utf16(start: &[u8]) -> Result<Option<&'static Encoding>, Mistake> 
         return Ok(None);
     }
     // Without a mark: most characters are Latin, so one byte of each pair is zero, and always the same one.
-    let pairs = || start.chunks_exact(2).take(SAMPLE / 2);
+    let pairs = || start.as_chunks::<2>().0.iter().take(SAMPLE / 2);
     let zeros = |at: usize| pairs().filter(|pair| pair[at] == 0).count();
     let has_zeros =
         |high: usize| zeros(high) >= 2 && 2 * zeros(high) > pairs().count() && 10 * zeros(1 - high) < pairs().count();

@@ -632,7 +632,7 @@ impl Shard {
     async fn purge(&self) -> Infallible {
         // One shard does it for all.
         if self.number != 0 {
-            return pending().await;
+            pending::<()>().await;
         }
         let mut last = None;
         loop {

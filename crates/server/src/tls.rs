@@ -83,6 +83,7 @@ pub(crate) async fn open(config: &Config, followed: &Files) -> anyhow::Result<Op
 }
 
 fn shown(certificate: &[u8], key: &[u8], clients: Option<&Vec<u8>>) -> anyhow::Result<Shown> {
+    #[expect(deprecated, reason = "all our TLS uses ring, which has no post-quantum key exchange")]
     let provider: Arc<CryptoProvider> = Arc::new(ring::default_provider());
     let builder = ServerConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
     let builder = match clients {

@@ -109,7 +109,7 @@ fn compare(state: &RocksState, index: u64) -> Result<(), Box<dyn Error>> {
             if let Write::Put { key, value } = write {
                 let found = state.read(|view| view.get(key))?;
                 let gone = at + 1500 <= index && key.starts_with(b"m");
-                if found.as_ref() != Some(value).filter(|_| !gone) {
+                if found.as_ref() != (!gone).then_some(value) {
                     return Err(format!("key {key:?} differs at entry {at}").into());
                 }
             }

@@ -114,12 +114,14 @@ impl Workspace {
         Ok(file)
     }
 
-    /// The complete dependency graph, from Cargo.lock.
+    /// The dependency graph on Linux, from Cargo.lock.
     pub(crate) fn metadata(&self) -> Result<Metadata, String> {
+        let platforms =
+            ["x86_64", "aarch64"].map(|processor| format!("--filter-platform={processor}-unknown-linux-gnu"));
         MetadataCommand::new()
             .manifest_path(self.root.join("Cargo.toml"))
             .features(CargoOpt::SomeFeatures(Vec::new()))
-            .other_options(vec!["--locked".to_owned()])
+            .other_options([&["--locked".to_owned()], &platforms[..]].concat())
             .exec()
             .map_err(|error| format!("expected the dependency graph, but cargo metadata failed: {error}"))
     }

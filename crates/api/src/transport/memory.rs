@@ -238,7 +238,7 @@ struct ConnectionCounters {
 /// Adds to a counter unless the sum would exceed `most`.
 fn add(count: &AtomicUsize, more: usize, most: usize) -> bool {
     let sum = |now: usize| now.checked_add(more).filter(|sum| *sum <= most);
-    count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, sum).is_ok()
+    count.try_update(Ordering::Relaxed, Ordering::Relaxed, sum).is_ok()
 }
 
 /// Adds to the counters of a connection, its requester and the server, each with its limit, or to none of them. The

@@ -194,6 +194,7 @@ fn tls(authority: Option<&Path>) -> Result<TlsConnector, Failure> {
                 .to_owned(),
         }));
     }
+    #[expect(deprecated, reason = "all our TLS uses ring, which has no post-quantum key exchange")]
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| Failure::plain(Exit::Failed, format!("expected to set up TLS, but {error}")))?

@@ -21,11 +21,11 @@ impl ItemKeys {
         Part::ItemKeys(step).read(txn, saga).map(Self)
     }
 
-    fn of(&self, index: u32) -> impl Iterator<Item = &[u8]> {
+    fn of(&self, index: u32) -> impl Iterator<Item = &[u8; 2]> {
         let of_item = self.0.split_first().and_then(|(keys, numbers)| {
             numbers.chunks_exact(usize::from(*keys).max(1).saturating_mul(2)).nth(usize::try_from(index).ok()?)
         });
-        of_item.unwrap_or_default().chunks_exact(2)
+        of_item.unwrap_or_default().as_chunks().0.iter()
     }
 
     /// The first of the `waiting` items whose keys have the fewest `open` ones.

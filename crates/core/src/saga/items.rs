@@ -254,7 +254,7 @@ pub(crate) fn size(txn: &Txn<'_>, saga: u64, item: Item) -> Result<u64, Fault> {
 
 fn range_of(offsets: &[u8], saga: u64, index: u32) -> Result<Range<usize>, Fault> {
     let offset = |bytes: &[u8; 4]| usize::try_from(u32::from_be_bytes(*bytes)).ok();
-    let pair = usize::try_from(index).ok().and_then(|index| offsets.chunks_exact(8).nth(index));
+    let pair = usize::try_from(index).ok().and_then(|index| offsets.as_chunks::<8>().0.get(index));
     let range = pair.and_then(|pair| Some(offset(pair.first_chunk()?)?..offset(pair.last_chunk()?)?));
     range.ok_or_else(|| no_item(saga, index))
 }

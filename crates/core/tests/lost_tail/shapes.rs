@@ -87,7 +87,7 @@ fn bare(name: &str) -> SagaStep {
 fn work(name: &str) -> SagaStep {
     let retry = RetryPolicy { max_attempts: Some(2), backoff_base_ms: Some(100), backoff_cap_ms: Some(100) };
     // Attempts do not count from the pivot on.
-    let retry = Some(retry).filter(|_| ![SHIP, "tell"].contains(&name));
+    let retry = (![SHIP, "tell"].contains(&name)).then_some(retry);
     SagaStep { queue: name.into(), window_ms: WINDOW_MS, retry, ..bare(name) }
 }
 

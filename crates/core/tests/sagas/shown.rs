@@ -63,11 +63,11 @@ pub(crate) fn items(saga: &Saga, step: &SagaStepInfo) -> Result<(), String> {
         shown.truncate(OPEN_ITEMS);
         open.retain(|step| shown.contains(step));
         let done = items.begun.iter().filter(|index| saga.has_passed(each, **index)).count();
-        (items.list.len(), items.begun.len(), Some(done).filter(|_| is_running), open)
+        (items.list.len(), items.begun.len(), is_running.then_some(done), open)
     });
     let shown = step.items.as_ref().map(|items| {
         let open: Vec<String> = items.open.iter().map(|step| step.name.clone()).collect();
-        (items.count as usize, items.begun as usize, Some(items.done as usize).filter(|_| is_running), open)
+        (items.count as usize, items.begun as usize, is_running.then_some(items.done as usize), open)
     });
     equal(&format!("items of {each} of {}", saga.key.id), &expected, &shown)
 }

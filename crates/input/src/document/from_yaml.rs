@@ -173,6 +173,15 @@ impl<'de> Visitor<'de> for Any {
         Ok(Parsed::Plain(Plain::Whole(number.into())))
     }
 
+    // Beyond 64 bits, a number counts as real. Its node keeps the digits.
+    fn visit_i128<E>(self, number: i128) -> Result<Parsed, E> {
+        Ok(Parsed::Plain(Plain::Real(number as f64)))
+    }
+
+    fn visit_u128<E>(self, number: u128) -> Result<Parsed, E> {
+        Ok(Parsed::Plain(Plain::Real(number as f64)))
+    }
+
     fn visit_f64<E>(self, number: f64) -> Result<Parsed, E> {
         Ok(Parsed::Plain(Plain::Real(number)))
     }
@@ -187,5 +196,16 @@ impl<'de> Visitor<'de> for Any {
 
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Parsed, A::Error> {
         std::iter::from_fn(|| entries.next_entry().transpose()).collect::<Result<_, _>>().map(Parsed::Table)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_number_of_any_length_keeps_its_spelling() {
+        for written in ["18446744073709551616", "-9223372036854775809", "0xFFFFFFFFFFFFFFFFF", "0X1F", &"9".repeat(50)]
+        {
+            assert_eq!(super::parse(written).expect(written).as_text(), Some(written));
+        }
     }
 }

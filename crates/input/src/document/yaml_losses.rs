@@ -30,9 +30,9 @@ pub(super) fn check(text: &str, content: fn(&[&str]) -> Content) -> Result<(), M
     let options = options! { emit_anchor_events: true, simple_key_max_lookahead: KEY_CHARACTERS };
     for event in Parser::new_from_str_with_options(text, options) {
         let Ok((event, span)) = event else { return Ok(()) };
-        if let Event::Anchor(id, name) = &event {
+        if let Event::Anchor { anchor_id, name, .. } = &event {
             if reader.may_begin_with_anchor || !name.starts_with(|c: char| c.is_alphanumeric() || c == '_') {
-                doubtful.insert(*id, loss(line(span.start), ANCHOR));
+                doubtful.insert(*anchor_id, loss(line(span.start), ANCHOR));
             }
         } else {
             used.extend(event.alias_id());
@@ -81,15 +81,15 @@ impl Reader<'_> {
             self.check_tag(tag, event.scalar().map(|(value, _)| value)).map_err(|cause| loss(line, cause))?;
         }
         if let Some((value, style)) = event.scalar() {
-            let is_plain = style == ScalarStyle::Plain;
+            let is_plain = matches!(style, ScalarStyle::Plain { .. });
             if is_plain {
                 self.check_plain(value, span)?;
             }
             self.end_node(value, (is_plain && !is_null(value)).then_some(line(span.end)));
-        } else if let Event::SequenceStart(style, ..) | Event::MappingStart(style, ..) = event {
-            let (is_table, is_flow) = (matches!(event, Event::MappingStart(..)), *style == StructureStyle::Flow);
+        } else if let Event::SequenceStart { style, .. } | Event::MappingStart { style, .. } = event {
+            let (is_table, is_flow) = (matches!(event, Event::MappingStart { .. }), *style == StructureStyle::Flow);
             self.open.push(Collection { is_table, is_flow, anchor: event.anchor_id(), ..Collection::default() });
-        } else if matches!(event, Event::SequenceEnd | Event::MappingEnd) {
+        } else if matches!(event, Event::SequenceEnd { .. } | Event::MappingEnd { .. }) {
             let Collection { anchor, mut keys, mut merged, .. } = self.open.pop().unwrap_or_default();
             keys.append(&mut merged);
             merge(&mut self.open, &keys, span)?;

@@ -125,6 +125,7 @@ impl Certificate {
         authorities: Vec<CertificateDer<'static>>,
         clock: Clock,
     ) -> Result<Self, CertificateFlaw> {
+        #[expect(deprecated, reason = "all our TLS uses ring, which has no post-quantum key exchange")]
         let (provider, clock) = (Arc::new(ring::default_provider()), Arc::new(WallClock(clock)));
         let mut roots = RootCertStore::empty();
         for authority in authorities {

@@ -38,7 +38,7 @@ impl Disk {
     /// Counts `bytes` that are added although there is no room, unless that makes more than `most`. Returns whether they were counted.
     pub(crate) fn try_add(&self, bytes: usize, most: usize) -> bool {
         let sum = |added: usize| Some(added + bytes).filter(|sum| *sum <= most);
-        self.added.fetch_update(Ordering::Relaxed, Ordering::Relaxed, sum).is_ok()
+        self.added.try_update(Ordering::Relaxed, Ordering::Relaxed, sum).is_ok()
     }
 
     /// There is room again, so the count begins anew.

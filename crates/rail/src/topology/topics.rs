@@ -217,7 +217,7 @@ impl Wanted {
             let (is_new, before) = (before.is_none(), before.unwrap_or_default().texts());
             let pairs = before.into_iter().zip(wanted.texts()).filter(|(from, to)| from != to);
             let difference =
-                |((setting, from), (_, to))| Difference { setting, from: Some(from).filter(|_| !is_new), to: Some(to) };
+                |((setting, from), (_, to))| Difference { setting, from: (!is_new).then_some(from), to: Some(to) };
             let differences = pairs.map(difference).collect();
             let (topic, queue, filter) = (topic.clone(), queue.clone(), wanted.filter());
             changes.push(change(

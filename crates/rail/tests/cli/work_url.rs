@@ -255,6 +255,7 @@ fn a_service_that_cannot_be_reached_or_trusted_is_unavailable() {
     ticketrail_certificates::certificate(dir, "ca", "service", "IP:127.0.0.1");
     let certificate = CertificateDer::from_pem_file(dir.join("service.pem")).expect("a certificate");
     let key = PrivateKeyDer::from_pem_file(dir.join("service.key")).expect("a key");
+    #[expect(deprecated, reason = "all our TLS uses ring, which has no post-quantum key exchange")]
     let tls = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
     let tls = tls.with_safe_default_protocol_versions().expect("versions").with_no_client_auth();
     let service = Service::start(Some(Arc::new(tls.with_single_cert(vec![certificate], key).expect("TLS"))));

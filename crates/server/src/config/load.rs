@@ -263,7 +263,7 @@ fn known(key: &str, origin: &str, show: fn(&str) -> String) -> Result<(), Config
 fn value_error(error: &figment::Error, file: Option<&File>) -> ConfigError {
     let key = error.path.first().cloned().unwrap_or_default();
     let reason = reason(&error.kind);
-    let (key, origin) = source_of(&key, error.metadata.as_ref(), file);
+    let (key, origin) = source_of(&key, error.origins().first().map(|origin| &*origin.metadata), file);
     ConfigError::Value { key, origin, reason }
 }
 

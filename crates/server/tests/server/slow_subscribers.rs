@@ -158,7 +158,10 @@ async fn a_stop_settles_the_batch_and_ends_the_blocked_stream_with_a_status() {
     for number in 0..7 {
         assert_eq!(stream.message().await.expect("no error").expect("an event").body[0], number);
     }
-    let status = stream.message().await.expect_err("the end");
+    // tonic reports that the eighth event is cut off, and leaves the status in the trailers.
+    stream.message().await.expect_err("the end");
+    let trailers = stream.trailers().await.expect("no error").expect("trailers").into_headers();
+    let status = tonic::Status::from_header_map(&trailers).expect("a status");
     assert_eq!((status.code(), status.message()), (Code::Unavailable, "the server has ended the stream"));
     let config = config(dir.path());
     let server = Server::start_in(dir, config).await;

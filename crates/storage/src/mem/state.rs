@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use parking_lot::RwLock;
+use parking_lot::RecursiveRwLock;
 use ticketrail_core::planted::{Bug, is_planted};
 use ticketrail_core::{MemView, View, Write, WriteSet};
 
@@ -17,7 +17,7 @@ use crate::state::{Applied, StateError, StateFile, StateStore, check_files};
 /// Do not commit inside a `read`: the commit would wait for that read to end.
 #[derive(Default)]
 pub struct MemState {
-    inner: RwLock<Inner>,
+    inner: RecursiveRwLock<Inner>,
 }
 
 /// A complete copy of a state, apart from the live one.
@@ -152,7 +152,7 @@ impl MemState {
         for (writes, applied) in inner.pending.iter().take(count) {
             half.commit(writes, applied);
         }
-        MemState { inner: RwLock::new(Inner { live: half.clone(), durable: half, ..Inner::default() }) }
+        MemState { inner: RecursiveRwLock::new(Inner { live: half.clone(), durable: half, ..Inner::default() }) }
     }
 }
 
@@ -175,11 +175,11 @@ impl StateStore for MemState {
 
     fn read<R>(&self, read: impl FnOnce(&dyn View) -> R) -> R {
         // The lock is recursive, so that a waiting writer does not block a read inside another read.
-        read(&self.inner.read_recursive().live.view)
+        read(&self.inner.read().live.view)
     }
 
     fn applied(&self) -> Applied {
-        self.inner.read_recursive().live.applied.clone()
+        self.inner.read().live.applied.clone()
     }
 
     fn commit(&self, writes: &WriteSet, applied: &Applied) -> Result<(), StateError> {
@@ -200,11 +200,11 @@ impl StateStore for MemState {
     }
 
     fn flushed(&self) -> Applied {
-        self.inner.read_recursive().durable.applied.clone()
+        self.inner.read().durable.applied.clone()
     }
 
     fn unflushed_bytes(&self) -> u64 {
-        self.inner.read_recursive().unflushed
+        self.inner.read().unflushed
     }
 
     fn checkpoint(&self) -> Result<MemCheckpoint, StateError> {

@@ -80,7 +80,7 @@ impl Workers {
             let Some((old, (_, new))) = saga.definition.step(at.step).zip(versions.in_target(at.step)) else {
                 continue;
             };
-            let first = Some((&old.queue, &old.undo)).filter(|_| !known.has(at));
+            let first = (!known.has(at)).then_some((&old.queue, &old.undo));
             for (queue, undo) in known.of(at).map(|worker| (&worker.queue, &worker.undo)).chain(first) {
                 let queue = if is_shared && *queue == old.queue { &new.queue } else { queue };
                 // The new undo of a done step runs with or without a record, so nothing is gained by trusting that.
