@@ -56,7 +56,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::errors::{ClientWriteError, Fatal, LinearizableReadError, RaftError};
+use openraft::errors::{ClientWriteError, Fatal, InitializeError, LinearizableReadError, RaftError};
 use openraft::impls::ProgressResponder;
 use openraft::metrics::RaftServerMetrics;
 use openraft::raft::ReadPolicy;
@@ -208,10 +208,7 @@ pub(crate) async fn start<R: Runtime>(
         },
     });
     let starting = Raft::new(config.node_id, raft_config, Network { links }, log.clone(), state_machine);
-    let raft = R::enter(|| config.random.seed(), starting).await.map_err(|error| match error {
-        RaftError::APIError(error) => RaftStartError::Settings(error.to_string()),
-        RaftError::Fatal(fatal) => stopped(fatal),
-    })?;
+    let raft = R::enter(|| config.random.seed(), starting).await.map_err(stopped)?;
     let initialized = raft.is_initialized().await.map_err(stopped)?;
     let metrics = raft.server_metrics();
     let (tell, raft_status) = watch::channel(status_of::<R>(&metrics.borrow_watched().clone()));
@@ -249,7 +246,7 @@ fn raft_config(config: &RaftSettings) -> Result<Config, RaftStartError> {
         enable_pre_vote: Some(true),
         // Allowed later, once other members recognise this disk.
         enable_elect: false,
-        backoff: Some("50ms 100ms 200ms ...500ms".into()),
+        backoff: "50ms 100ms 200ms ...500ms".into(),
         quorum_loss_probe_interval: Some(config.quorum_loss_probe_ms),
         // openraft would make this node the leader again at once. But the applied state has no write-ahead log, so after a
         // crash it is behind what was acknowledged.
@@ -470,7 +467,8 @@ impl<R: AsyncRuntime> Membership for Group<R> {
             }
             // This also starts an election.
             self.raft.initialize(members).await.map_err(|error| match error {
-                RaftError::APIError(error) => RaftStartError::Stores(error.to_string()),
+                RaftError::APIError(InitializeError::NotAllowed(e)) => RaftStartError::Stores(e.to_string()),
+                RaftError::APIError(InitializeError::NotInMembers(e)) => RaftStartError::Stores(e.to_string()),
                 RaftError::Fatal(fatal) => stopped(fatal),
             })
         })

@@ -16,8 +16,8 @@ use futures::{Stream, StreamExt as _, future::BoxFuture};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendError, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
+    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AsyncRuntime, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use parking_lot::Mutex;
@@ -364,21 +364,24 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for PeerNetwork<R> {
         &mut self,
         request: AppendEntriesRequest<Types<R>>,
         option: RPCOption,
-    ) -> Result<AppendResult<Types<R>>, RPCError<Types<R>>> {
+    ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
         let asked = SentRequest::of::<R>(&request, self.links.confirmations.round());
         let request = wire::append(self.header(), request);
         let response = self.call(&option, async move |mut client| client.append(request).await).await?;
         self.heard(response.header.as_ref());
         let mut result = wire::append_result_from(response).map_err(|error| self.nonsense(&error))?;
         check_answer(&self.links, self.target, &mut result, asked).map_err(RPCError::Unreachable)?;
-        Ok(result.map_err(Into::into))
+        Ok(result.into())
     }
 
     fn stream_append<'s, I>(
         &'s mut self,
         mut input: I,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types<R>>, RPCError<Types<R>>>>, RPCError<Types<R>>>>
+    ) -> BoxFuture<
+        's,
+        Result<BoxStream<'s, Result<StreamAppendResult<Types<R>>, RPCError<Types<R>>>>, RPCError<Types<R>>>,
+    >
     where
         I: Stream<Item = AppendEntriesRequest<Types<R>>> + OptionalSend + Unpin + 'static,
     {
@@ -422,7 +425,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for PeerNetwork<R> {
             let answers = Answers { target, links, window, responses, can_wait, ended: false };
             let answers =
                 stream::unfold(answers, |mut answers| async move { Some((answers.next::<R>().await?, answers)) });
-            Ok(answers.map(|answer| Ok(answer?.map_err(Into::into))).boxed())
+            Ok(answers.boxed())
         })
     }
 
