@@ -190,6 +190,39 @@ fn a_founder_that_was_vetoed_starts_afresh_once_all_are_empty() -> anyhow::Resul
 }
 
 #[test]
+fn a_veto_stands_until_the_same_node_answers_that_it_is_empty() -> anyhow::Result<()> {
+    let _turn = turns::together();
+    let mut cluster = Cluster::start(&[])?;
+    let unnamed = cluster.add_place("d", "d")?;
+    cluster.restart(unnamed)?;
+    cluster.kill_all()?;
+    let address = cluster.node(unnamed)?.peer_address();
+    cluster.set_extra(&["--peer-service-address", &address.replace("127.0.0.1", "localhost")]);
+    (0..3).try_for_each(|at| cluster.node(at)?.wipe())?;
+    (0..4).try_for_each(|at| cluster.spawn(at))?;
+    cluster.until("a veto", |cluster| {
+        Ok(cluster.node(0)?.server.log_of_this_life().contains("not bootstrapping a cluster").then_some(()))
+    })?;
+
+    // The pod with the data loses its address, and an empty one takes its place in DNS.
+    cluster.node_mut(unnamed)?.server.kill_9()?;
+    let empty = cluster.add_place("e", "e")?;
+    cluster.set_extra(&["--peer-listen", &address]);
+    cluster.spawn(empty)?;
+    until_it_waits(&cluster, empty)?;
+    let begun = Instant::now();
+    poll(2 * QUIET, || {
+        ensure!(cluster.node(0)?.id().is_none(), "expected no other cluster while d may come back");
+        Ok((begun.elapsed() >= QUIET).then_some(()))
+    })?;
+
+    cluster.node_mut(empty)?.server.kill_9()?;
+    cluster.node(unnamed)?.wipe()?;
+    cluster.spawn(unnamed)?;
+    cluster.until("a new cluster", |cluster| Ok(cluster.node(0)?.id().map(drop)))
+}
+
+#[test]
 fn a_parallel_start_founds_one_cluster() -> anyhow::Result<()> {
     let _turn = turns::together();
     let mut cluster = Cluster::of(3, &[])?;

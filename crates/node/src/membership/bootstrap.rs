@@ -9,7 +9,7 @@
 //! earlier cluster. So may a node that the list does not name, so all that [`Discovery`](crate::Discovery) finds must answer too,
 //! and can veto.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -58,6 +58,15 @@ pub(super) struct Promises {
     pub(super) silent: Vec<String>,
 }
 
+/// What a founder remembers of the nodes that it has discovered. One that has merely left may come back with its data.
+#[derive(Default)]
+struct Memory {
+    /// `Some`: the founder has met a veto, while it discovered this many nodes. That includes silent ones, whose names it lacks.
+    vetoed_among: Option<usize>,
+    /// The names of those that had an identity when they last answered.
+    with_data: BTreeSet<String>,
+}
+
 /// The veto of a node with this identity against founding `cluster`.
 fn veto_of(name: &str, identity: Option<pb::Identity>, cluster: ClusterId) -> Option<String> {
     let theirs = identity.filter(|theirs| theirs.cluster != cluster.0.as_slice())?;
@@ -70,8 +79,7 @@ impl Peering {
     ///
     /// Fails if the identity cannot be stored.
     pub async fn bootstrap(&self) -> Result<Identity, BootstrapError> {
-        // `Some`: the founder has met a veto, while it discovered this many nodes.
-        let mut vetoed_among = None;
+        let mut memory = Memory::default();
         let mut rounds = 0u32;
         loop {
             if let Some(identity) = self.identity() {
@@ -82,10 +90,10 @@ impl Peering {
                 self.found_alone().await?
             } else if !self.config().is_founder() {
                 self.try_join().await?
-            } else if let Some(nodes) = vetoed_among {
+            } else if let Some(nodes) = memory.vetoed_among {
                 match self.try_join().await? {
-                    Round::NotYet(why) if self.are_all_empty(nodes).await => {
-                        vetoed_among = None;
+                    Round::NotYet(why) if self.are_all_empty(nodes, &mut memory).await => {
+                        memory.vetoed_among = None;
                         Round::NotYet(why)
                     }
                     Round::NotYet(why) => Round::NotYet(format!(
@@ -94,7 +102,7 @@ impl Peering {
                     Round::Settled => Round::Settled,
                 }
             } else {
-                self.try_found(&mut vetoed_among).await?
+                self.try_found(&mut memory).await?
             };
             match round {
                 Round::Settled => {}
@@ -130,7 +138,7 @@ impl Peering {
         Ok(Round::Settled)
     }
 
-    async fn try_found(&self, vetoed_among: &mut Option<usize>) -> Result<Round, BootstrapError> {
+    async fn try_found(&self, memory: &mut Memory) -> Result<Round, BootstrapError> {
         let drawn = ClusterId(self.config().random.bytes()?);
         let cluster = self
             .keep(move |metadata| match metadata.founding()? {
@@ -142,7 +150,7 @@ impl Peering {
         // the cluster that really exists. So the founder first makes sure that all named peers are empty.
         let mut promises = self.ask_for_vetoes(cluster).await;
         if promises.veto.is_none() && promises.silent.is_empty() {
-            promises = match self.ask_unnamed(cluster).await {
+            promises = match self.ask_unnamed(cluster, memory).await {
                 Ok(None) => self.ask_promises(cluster).await,
                 Ok(veto) => Promises { veto, ..promises },
                 Err(why) => {
@@ -155,7 +163,7 @@ impl Peering {
         }
         if let Some(veto) = promises.veto {
             tracing::info!(veto, "not bootstrapping a cluster; asking to join one");
-            *vetoed_among = Some(self.discovered().await.map_or(usize::MAX, |addresses| addresses.len()));
+            memory.vetoed_among = Some(self.greet_discovered(memory).await.map_or(usize::MAX, |answers| answers.len()));
             self.keep(|metadata| metadata.set_founding(None)).await?;
             return Ok(Round::NotYet(veto));
         }
@@ -178,13 +186,10 @@ impl Peering {
         Ok(Round::Settled)
     }
 
-    /// Whether at least this many nodes are discovered, and all answer that they are empty. A node that has merely left may come back
-    /// with its data.
-    async fn are_all_empty(&self, nodes: usize) -> bool {
-        let addresses = self.discovered().await.unwrap_or_default();
-        addresses.len() >= nodes.max(1)
-            && (join_all(addresses.iter().map(|address| self.greet(address))).await.into_iter())
-                .all(|answer| answer.is_ok_and(|answer| answer.identity.is_none()))
+    /// Whether at least this many nodes are discovered and answer, and each that has had data has since answered that it is empty.
+    async fn are_all_empty(&self, nodes: usize, memory: &mut Memory) -> bool {
+        let answers = self.greet_discovered(memory).await.unwrap_or_default();
+        answers.len() >= nodes.max(1) && answers.iter().all(Result::is_ok) && memory.with_data.is_empty()
     }
 
     fn founding_id(&self) -> u64 {
@@ -217,10 +222,9 @@ impl Peering {
     }
 
     /// Asks the same of all nodes that it discovers. Returns a veto, or fails with the reason why one is silent.
-    async fn ask_unnamed(&self, cluster: ClusterId) -> Result<Option<String>, String> {
-        let addresses = self.discovered().await?;
+    async fn ask_unnamed(&self, cluster: ClusterId, memory: &mut Memory) -> Result<Option<String>, String> {
         let mut outcome = Ok(None);
-        for answer in join_all(addresses.iter().map(|address| self.greet(address))).await {
+        for answer in self.greet_discovered(memory).await? {
             match answer.map(|answer| veto_of(&answer.name, answer.identity, cluster)) {
                 Ok(None) => {}
                 Ok(veto) => return Ok(veto),
@@ -228,6 +232,16 @@ impl Peering {
             }
         }
         outcome
+    }
+
+    /// Asks all nodes that it discovers who they are, and remembers which have data.
+    async fn greet_discovered(&self, memory: &mut Memory) -> Result<Vec<Result<pb::HelloResponse, String>>, String> {
+        let addresses = self.discovered().await?;
+        let answers = join_all(addresses.iter().map(|address| self.greet(address))).await;
+        let (with_data, empty): (Vec<_>, Vec<_>) = answers.iter().flatten().partition(|node| node.identity.is_some());
+        memory.with_data.retain(|name| empty.iter().all(|node| node.name != *name));
+        memory.with_data.extend(with_data.iter().map(|node| node.name.clone()));
+        Ok(answers)
     }
 
     /// Asks a node who it is.
