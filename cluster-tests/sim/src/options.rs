@@ -28,6 +28,8 @@ pub struct Options {
     pub log_retention_bytes: u64,
     /// The state is flushed when its oldest unflushed write has this age, in milliseconds.
     pub flush_age_ms: u64,
+    /// The highest speed at which a snapshot is sent.
+    pub snapshot_bytes_per_second: u64,
     /// The percentage of refused connections that take as long as a lost packet.
     pub slow_refusals_percent: u64,
     /// Whether the hosts run in a random order at each step.
@@ -110,6 +112,7 @@ impl Options {
             election_max_ms: election_min_ms + rng.between(200, 400),
             log_retention_bytes: if rng.chance(60) { rng.between(2 << 10, 16 << 10) } else { 1 << 20 },
             flush_age_ms: rng.between(1_000, 10_000),
+            snapshot_bytes_per_second: 256 << 20,
             slow_refusals_percent: *rng.pick(&[0, 50, 100]).unwrap_or(&0),
             random_order: rng.chance(50),
             skews_ms,

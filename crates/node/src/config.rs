@@ -20,9 +20,6 @@ pub struct NodeConfig {
     pub election_min_ms: u64,
     /// The longest election timeout, in milliseconds. It is also the length of the leader's lease.
     pub election_max_ms: u64,
-    /// How long a leader without a quorum keeps trying before it gives way to the others, in milliseconds. At least twice
-    /// `election_max_ms`.
-    pub quorum_loss_probe_ms: u64,
     /// Bytes of log that are kept for followers that were away.
     pub log_retention_bytes: u64,
     /// How long the log is kept for followers that were away, in milliseconds.
@@ -67,7 +64,6 @@ impl NodeConfig {
             heartbeat_ms: 150,
             election_min_ms: 400,
             election_max_ms: 800,
-            quorum_loss_probe_ms: 5_000,
             log_retention_bytes: 2 << 30,
             log_retention_age_ms: 10 * 60_000,
             proposal_queue_bytes: 32 << 20,
@@ -95,7 +91,6 @@ impl From<&NodeConfig> for RaftSettings {
             heartbeat_ms: config.heartbeat_ms,
             election_min_ms: config.election_min_ms,
             election_max_ms: config.election_max_ms,
-            quorum_loss_probe_ms: config.quorum_loss_probe_ms,
             snapshot_bytes_per_second: config.snapshot_bytes_per_second,
             work: config.work,
             clock: config.clock.clone(),

@@ -1,10 +1,12 @@
 //! Raft: the only folder that uses openraft. The rest of the node uses it through `consensus`.
 //!
 //! - `log`, `state_machine`: openraft's log and state machine, on our stores. `budget`: limits the entries that are applied
-//!   on Raft's own thread. `log_retention`: when the state is flushed and how much log is kept.
+//!   on Raft's own thread. `read_ahead`: bounds the memory of entries that wait to be applied. `log_retention`: when the state is
+//!   flushed and how much log is kept.
 //! - `network`: sends messages to the other members. `service`: receives theirs. `plausibility`: refuses messages that
 //!   cannot be true. `failover`: replaces a leader whose process has ended. `confirmations`: whether a leader may answer a
-//!   read. `commit_notices`: saves messages that carry only the commit index.
+//!   read. `commit_notices`: saves messages that carry only the commit index. `elections`: when this node may campaign, and
+//!   how it hands over. `quorum_loss`: when a leader sends no heartbeats. `revocable`: ends the requests of a call that is over.
 //! - `snapshot`, `send`, `receive`: take, send and receive snapshots.
 //! - `apply_hints`: what `apply` reports to the leader's tasks: leases, timers, queues with new messages. `singleton_watch`: what
 //!   it reports to callers that wait for a singleton. `watches`: the same for sagas and messages. `durations`: how long they took.
@@ -24,6 +26,7 @@ mod confirmations;
 pub(crate) mod consensus;
 pub(crate) mod digest;
 pub(crate) mod durations;
+mod elections;
 mod failover;
 mod leader_id;
 mod log;
@@ -31,10 +34,13 @@ pub(crate) mod log_retention;
 mod network;
 mod overlay;
 mod plausibility;
+mod quorum_loss;
+mod read_ahead;
 mod receive;
 mod recover;
 pub(crate) mod repeated_leases;
 pub(crate) mod replay;
+mod revocable;
 mod runtime;
 mod seal;
 mod send;
@@ -50,17 +56,17 @@ mod wire;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::errors::{ClientWriteError, Fatal, InitializeError, LinearizableReadError, RaftError};
+use openraft::errors::{ClientWriteError, Fatal, LinearizableReadError, RaftError};
 use openraft::impls::ProgressResponder;
 use openraft::metrics::RaftServerMetrics;
 use openraft::raft::ReadPolicy;
-use openraft::{AsyncRuntime, ChangeMembers, Config, Instant as _, Raft, ServerState, SnapshotPolicy};
+use openraft::{AsyncRuntime, ChangeMembers, Config, Raft, ServerState, SnapshotPolicy};
 use ticketrail_proto::raft::raft_service_server::RaftService;
 use ticketrail_storage::log::{LeaderId, RaftLog};
 use ticketrail_storage::state::AnyState;
@@ -69,10 +75,12 @@ use tokio::task::JoinHandle;
 use tracing::Instrument as _;
 
 use self::confirmations::Confirmations;
+use self::elections::Elections;
 use self::failover::Failover;
 use self::log::LogStorage;
 use self::network::{Network, PeerLinks};
 use self::plausibility::LocalState;
+use self::quorum_loss::QuorumLoss;
 use self::receive::Receiver;
 pub use self::recover::{Holdings, RecoverError};
 pub(crate) use self::recover::{found, holdings, recover, restore, take_over};
@@ -102,7 +110,6 @@ pub(crate) struct RaftSettings {
     pub(crate) heartbeat_ms: u64,
     pub(crate) election_min_ms: u64,
     pub(crate) election_max_ms: u64,
-    pub(crate) quorum_loss_probe_ms: u64,
     pub(crate) snapshot_bytes_per_second: u64,
     pub(crate) work: BlockingWork,
     pub(crate) clock: Clock,
@@ -192,7 +199,9 @@ pub(crate) async fn start<R: Runtime>(
     let [heartbeat, election] = [config.heartbeat_ms, config.election_max_ms].map(Duration::from_millis);
     let failover = Arc::new(Failover::new(peers.clone(), log.clone(), heartbeat, election));
     let confirmations = Arc::<Confirmations>::default();
+    let quorum_loss = Arc::new(QuorumLoss::new(election));
     let links = Arc::new(PeerLinks {
+        quorum_loss: quorum_loss.clone(),
         confirmations: confirmations.clone(),
         failover: failover.clone(),
         known: known.clone(),
@@ -208,17 +217,22 @@ pub(crate) async fn start<R: Runtime>(
         },
     });
     let starting = Raft::new(config.node_id, raft_config, Network { links }, log.clone(), state_machine);
-    let raft = R::enter(|| config.random.seed(), starting).await.map_err(stopped)?;
+    let raft = R::enter(|| config.random.seed(), starting).await.map_err(|error| match error {
+        RaftError::APIError(error) => RaftStartError::Settings(error.to_string()),
+        RaftError::Fatal(fatal) => stopped(fatal),
+    })?;
+    quorum_loss.watch(&raft);
     let initialized = raft.is_initialized().await.map_err(stopped)?;
     let metrics = raft.server_metrics();
     let (tell, raft_status) = watch::channel(status_of::<R>(&metrics.borrow_watched().clone()));
     members.send_replace(Arc::new(members_of::<R>(&metrics.borrow_watched().clone()).after(&Members::default())));
+    let is_stopping = Arc::<AtomicBool>::default();
     let watcher = tokio::spawn({
-        let (raft, failover) = (raft.clone(), failover.clone());
+        let (raft, failover, is_stopping) = (raft.clone(), failover.clone(), is_stopping.clone());
         async move {
             tokio::select! {
                 biased;
-                () = watch_status::<R>(raft.clone(), tell, members, broken) => {}
+                () = watch_status::<R>(raft.clone(), tell, members, &is_stopping, broken) => {}
                 () = failover.run(&raft) => {}
             }
         }
@@ -227,9 +241,18 @@ pub(crate) async fn start<R: Runtime>(
     let messages =
         Arc::new(PeerMessages { peers, known, failover: failover.clone(), warnings: WarningLimiter::default() });
     let receiver = Arc::new(Receiver::new(state, config.work, snapshots.installed));
-    let service =
-        Arc::new(Service { raft: raft.clone(), messages, receiver, hints, cleared, random: config.random.clone() });
-    let group = Arc::new(Group { raft, log, failover, confirmations });
+    let service = Arc::new(Service {
+        raft: raft.clone(),
+        messages,
+        receiver,
+        hints,
+        log: log.clone(),
+        longest_sync: election,
+        cleared,
+        random: config.random.clone(),
+    });
+    let elections = Elections::new(raft.clone());
+    let group = Arc::new(Group { raft, log, failover, elections, confirmations, is_stopping });
     Ok(StartedRaft { consensus: group.clone(), membership: group, raft_status, service, initialized, watcher })
 }
 
@@ -246,10 +269,10 @@ fn raft_config(config: &RaftSettings) -> Result<Config, RaftStartError> {
         enable_pre_vote: Some(true),
         // Allowed later, once other members recognise this disk.
         enable_elect: false,
-        backoff: "50ms 100ms 200ms ...500ms".into(),
-        quorum_loss_probe_interval: Some(config.quorum_loss_probe_ms),
-        // openraft would make this node the leader again at once. But the applied state has no write-ahead log, so after a
-        // crash it is behind what was acknowledged.
+        backoff: Some("50ms 100ms 200ms ...500ms".into()),
+        // `quorum_loss` does this, for heartbeats alone.
+        quorum_loss_probe_interval: None,
+        // A former leader would campaign at once, before other members recognise its disk.
         enable_leader_restore: Some(false),
         // `log_retention` decides when to flush and what to purge, by bytes and age.
         snapshot_policy: SnapshotPolicy::Never,
@@ -264,20 +287,26 @@ async fn watch_status<R: AsyncRuntime>(
     raft: Raft<Types<R>, StateMachine<R>>,
     tell: watch::Sender<RaftStatus>,
     members: watch::Sender<Arc<Members>>,
+    is_stopping: &AtomicBool,
     broken: Arc<Broken>,
 ) {
-    let mut metrics = raft.server_metrics();
+    let (mut metrics, mut seen) = (raft.server_metrics(), None);
     loop {
         let latest = metrics.borrow_watched().clone();
         let now = status_of::<R>(&latest);
-        members.send_if_modified(|known| {
-            let group = members_of::<R>(&latest).after(known);
-            let changed = **known != group;
-            if changed {
-                *known = Arc::new(group);
-            }
-            changed
-        });
+        // On a follower, the metrics change with every message from the leader.
+        let configs = Some((latest.membership_config.clone(), latest.committed_membership_config.clone()));
+        if seen != configs {
+            seen = configs;
+            members.send_if_modified(|known| {
+                let group = members_of::<R>(&latest).after(known);
+                let changed = **known != group;
+                if changed {
+                    *known = Arc::new(group);
+                }
+                changed
+            });
+        }
         tell.send_if_modified(|known| {
             let changed = *known != now;
             *known = now;
@@ -290,8 +319,10 @@ async fn watch_status<R: AsyncRuntime>(
     tell.send_replace(RaftStatus { role: Role::Stopped, ..RaftStatus::default() });
     let end = raft.metrics().borrow_watched().running_state.clone();
     match end {
-        Ok(()) | Err(Fatal::Stopped) => {}
-        Err(fatal @ (Fatal::StorageError(_) | Fatal::Panicked)) => broken.report(format!("raft stopped: {fatal}")),
+        Ok(()) => {}
+        // openraft also ends like this when it loses its state machine.
+        Err(Fatal::Stopped) if is_stopping.load(Ordering::SeqCst) => {}
+        Err(fatal) => broken.report(format!("raft stopped: {fatal}")),
     }
 }
 
@@ -339,7 +370,10 @@ struct Group<R: AsyncRuntime> {
     raft: Raft<Types<R>, StateMachine<R>>,
     log: LogStorage,
     failover: Arc<Failover>,
+    elections: Elections<R>,
     confirmations: Arc<Confirmations>,
+    /// Whether this node has asked openraft to stop.
+    is_stopping: Arc<AtomicBool>,
 }
 
 impl<R: AsyncRuntime> Consensus for Group<R> {
@@ -388,13 +422,7 @@ impl<R: AsyncRuntime> Consensus for Group<R> {
     }
 
     fn acknowledged_ago(&self) -> Option<Duration> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let voters = metrics.membership_config.membership().get_joint_config();
-        if voters.iter().all(|voters| voters.iter().eq([&metrics.id])) {
-            return Some(Duration::ZERO);
-        }
-        metrics.last_quorum_acked.map(|at| at.elapsed())
+        quorum_loss::acknowledged_ago::<R>(&self.raft.metrics().borrow_watched())
     }
 
     fn log_metrics(&self) -> LogMetrics {
@@ -432,6 +460,7 @@ impl<R: AsyncRuntime> Consensus for Group<R> {
 
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            self.is_stopping.store(true, Ordering::SeqCst);
             // If the core has panicked, the watcher has reported it.
             let _ = self.raft.shutdown().await;
         })
@@ -467,8 +496,7 @@ impl<R: AsyncRuntime> Membership for Group<R> {
             }
             // This also starts an election.
             self.raft.initialize(members).await.map_err(|error| match error {
-                RaftError::APIError(InitializeError::NotAllowed(e)) => RaftStartError::Stores(e.to_string()),
-                RaftError::APIError(InitializeError::NotInMembers(e)) => RaftStartError::Stores(e.to_string()),
+                RaftError::APIError(error) => RaftStartError::Stores(error.to_string()),
                 RaftError::Fatal(fatal) => stopped(fatal),
             })
         })
@@ -509,15 +537,12 @@ impl<R: AsyncRuntime> Membership for Group<R> {
         })
     }
 
-    fn transfer_leader(&self, node: u64) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            // As in `take_snapshot`.
-            let _ = self.raft.trigger().transfer_leader(node).await;
-        })
+    fn hand_over(&self, node: u64) -> BoxFuture<'_, ()> {
+        Box::pin(self.elections.hand_over(node))
     }
 
     fn allow_elections(&self, allowed: bool) {
-        self.raft.runtime_config().elect(allowed);
+        self.elections.allow(allowed);
         self.failover.allow_elections(allowed);
     }
 }

@@ -271,8 +271,6 @@ fn node_config(config: &Config, identity: &Identity) -> NodeConfig {
         heartbeat_ms: config.heartbeat.as_ms(),
         election_min_ms: config.election_timeout_min.as_ms(),
         election_max_ms: config.election_timeout_max.as_ms(),
-        // No key sets this, so it must fit whatever the timeouts are.
-        quorum_loss_probe_ms: defaults.quorum_loss_probe_ms.max(config.election_timeout_max.as_ms().saturating_mul(2)),
         log_retention_bytes: config.log_retention_bytes.0,
         log_retention_age_ms: config.log_retention_age.as_ms(),
         max_body_bytes: usize::try_from(config.max_body_bytes.0).unwrap_or(usize::MAX),

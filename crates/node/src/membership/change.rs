@@ -11,10 +11,10 @@ use super::controller::{self, CAUGHT_UP};
 use super::{Peering, RunningNode, added_group, from_wire};
 use crate::call::Denied;
 use crate::peer::connections::PROTOCOL;
-use crate::raft::consensus::{MembershipChange, MembershipChangeError, RaftStatus};
+use crate::raft::consensus::{MembershipChange, MembershipChangeError};
 
-/// How often the leader offers leadership to the next one.
-const AGAIN: Duration = Duration::from_millis(400);
+/// The longest pause before a change is tried again.
+const AGAIN: Duration = Duration::from_millis(100);
 /// How long a change of leader may take, and the answer of a new node.
 const WAIT: Duration = Duration::from_secs(5);
 
@@ -86,7 +86,7 @@ impl Peering {
             }
             let mut raft_status = node.raft_status.clone();
             raft_status.borrow_and_update();
-            match timeout(AGAIN / 4, raft_status.changed()).await {
+            match timeout(AGAIN, raft_status.changed()).await {
                 // Ask again even if this node has no news: another node may know the leader already.
                 Ok(Ok(())) | Err(_) => {}
                 // Raft has stopped.
@@ -235,23 +235,18 @@ impl Peering {
 pub(super) async fn transfer_to(node: &RunningNode, to: u64) -> bool {
     let mut raft_status = node.raft_status.clone();
     let mine = raft_status.borrow().leader;
-    let deadline = node.clock_now() + WAIT;
-    loop {
-        if node.leads() {
-            // openraft refuses this while the leader's newest entry is not on its disk yet. Under load that happens again
-            // and again, so the loop repeats it.
-            node.membership.transfer_leader(to).await;
+    let next_leader = async {
+        loop {
+            node.membership.hand_over(to).await;
+            // After the election it takes a while until this node hears who won.
+            let leader = raft_status.borrow_and_update().leader;
+            if leader.is_some() && leader != mine {
+                return leader;
+            }
+            raft_status.changed().await.ok()?;
         }
-        let until = deadline.min(node.clock_now() + AGAIN);
-        // After the election it takes a while until this node hears who won.
-        let other_leads = |raft_status: &RaftStatus| raft_status.leader.is_some() && raft_status.leader != mine;
-        match timeout_at(until, raft_status.wait_for(other_leads)).await {
-            Ok(Ok(raft_status)) => return raft_status.leader == Some(to),
-            Ok(Err(_)) => return false,
-            Err(_) if node.clock_now() >= deadline => return false,
-            Err(_) => {}
-        }
-    }
+    };
+    timeout(WAIT, next_leader).await == Ok(Some(to))
 }
 
 async fn promote(node: &RunningNode, id: u64) -> Result<u64, ChangeError> {
@@ -285,7 +280,7 @@ async fn make(node: &RunningNode, change: MembershipChange) -> Result<(), Change
         match node.membership.change(change.clone()).await {
             Err(MembershipChangeError::Refused(_)) if node.clock_now() < deadline => {
                 // Another change was faster.
-                let _ = timeout(AGAIN / 8, members.changed()).await;
+                let _ = timeout(AGAIN / 2, members.changed()).await;
             }
             Ok(()) => {
                 // The next change is checked against this list, so the list must show this one first.

@@ -1,8 +1,7 @@
 //! Which followers have confirmed this leader since a read began.
 //!
-//! openraft matches answers to requests by their last log id. So it credits a late answer to an entry with the send time of a newer
-//! request that has no entries. A leader that was replaced while that answer was on its way could serve a stale read. Here each
-//! answer counts only for its own request.
+//! If a late answer passed for that of a newer request, a leader that was replaced meanwhile could serve a stale read. openraft tells
+//! answers apart by log ids and send times. Here each answer counts only for its own request, whatever the clock says.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};

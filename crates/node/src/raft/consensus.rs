@@ -165,8 +165,8 @@ pub(crate) trait Membership: Send + Sync + 'static {
     /// Changes the membership, and waits until the change is committed.
     fn change(&self, change: MembershipChange) -> BoxFuture<'_, Result<(), MembershipChangeError>>;
 
-    /// Asks `node` to take over, if this node leads.
-    fn transfer_leader(&self, node: u64) -> BoxFuture<'_, ()>;
+    /// Asks `node` to take over, until this node no longer leads. If the future is dropped before that, this node campaigns again.
+    fn hand_over(&self, node: u64) -> BoxFuture<'_, ()>;
 
     /// Allows or forbids this node to start elections.
     fn allow_elections(&self, allowed: bool);

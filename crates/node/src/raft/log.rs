@@ -1,15 +1,18 @@
 //! openraft's log storage, on a [`RaftLog`].
 
+use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use futures::channel::oneshot;
 use futures::{Stream, StreamExt as _, stream};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{AsyncRuntime, OptionalSend, RaftLogReader};
+use parking_lot::Mutex;
 use ticketrail_core::GroupId;
 use ticketrail_core::planted::{Bug, is_planted};
 use ticketrail_storage::log::{self as store, LogRecord, RaftLog};
@@ -18,12 +21,14 @@ use super::codec::{
     entry_from_store, entry_to_store, log_id_from_store, log_id_to_store, vote_from_store, vote_to_store,
 };
 use super::plausibility::LocalState;
+use super::read_ahead::without_proposal;
 use super::types::{Entry, LogId, Types, Vote};
+use crate::system::clock::{Instant, monotonic};
 use crate::system::threads::BlockingWork;
 
 /// How many payload bytes are read at once to apply entries, and the most that one append sends. Two entries of full size
 /// fit.
-const READ_BYTES: usize = 2 << 20;
+pub(super) const READ_BYTES: usize = 2 << 20;
 
 /// One group's part of a [`RaftLog`], as openraft sees it. Clones share it.
 #[derive(Clone)]
@@ -31,12 +36,14 @@ pub(crate) struct LogStorage {
     log: Arc<dyn RaftLog>,
     group: GroupId,
     appended: Arc<AtomicU64>,
+    /// When each append that is not synced yet was made, oldest first.
+    unsynced: Arc<Mutex<VecDeque<Instant>>>,
     work: BlockingWork,
 }
 
 impl LogStorage {
     pub(crate) fn new(log: Arc<dyn RaftLog>, group: GroupId) -> Self {
-        Self { log, group, appended: Arc::default(), work: BlockingWork::Inline }
+        Self { log, group, appended: Arc::default(), unsynced: Arc::default(), work: BlockingWork::Inline }
     }
 
     /// Uses the disk as `work`. Otherwise a follower that catches up would hold up the entries and heartbeats of the others.
@@ -53,6 +60,11 @@ impl LogStorage {
     /// Payload bytes that all groups have appended since the start.
     pub(crate) fn appended_bytes(&self) -> u64 {
         self.appended.load(Ordering::Relaxed)
+    }
+
+    /// For how long the oldest append has been waiting for its sync.
+    pub(crate) fn unsynced_for(&self) -> Duration {
+        self.unsynced.lock().front().map_or(Duration::ZERO, |since| monotonic().saturating_duration_since(*since))
     }
 
     /// The index up to which the log is purged.
@@ -120,7 +132,7 @@ impl LogStorage {
         }
     }
 
-    async fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
+    pub(super) async fn read(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
         if range.is_empty() {
             return Ok(Vec::new());
         }
@@ -163,6 +175,7 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogStorage {
         Ok(if entries.first().is_some_and(|first| first.log_id.index > start) { Vec::new() } else { entries })
     }
 
+    /// openraft calls this only for the entries that it is about to apply.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -181,7 +194,7 @@ impl<R: AsyncRuntime> RaftLogReader<Types<R>> for LogStorage {
                 Ok(entries) => (entries, None),
                 Err(error) => (Vec::new(), Some(error)),
             };
-            stream::iter(entries.into_iter().map(Ok).chain(error.map(Err)))
+            stream::iter(entries.into_iter().map(without_proposal).map(Ok).chain(error.map(Err)))
         })
     }
 
@@ -242,7 +255,12 @@ impl<R: AsyncRuntime> RaftLogStorage<Types<R>> for LogStorage {
             callback.io_completed(Ok(()));
             Box::new(|_| {})
         } else {
-            Box::new(move |result| callback.io_completed(result.map_err(io::Error::other)))
+            let unsynced = self.unsynced.clone();
+            unsynced.lock().push_back(monotonic());
+            Box::new(move |result| {
+                unsynced.lock().pop_front();
+                callback.io_completed(result.map_err(io::Error::other));
+            })
         };
         self.log.append(self.group, records, done);
         Ok(())

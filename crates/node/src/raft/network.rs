@@ -16,8 +16,8 @@ use futures::{Stream, StreamExt as _, future::BoxFuture};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, StreamAppendError, StreamAppendResult, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{AsyncRuntime, OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use parking_lot::Mutex;
@@ -34,6 +34,8 @@ use super::commit_notices::{CommitBatches, coalesced};
 use super::confirmations::{Confirmations, Round};
 use super::failover::Failover;
 use super::plausibility::{LocalState, SentUpTo};
+use super::quorum_loss::QuorumLoss;
+use super::revocable::revocable;
 use super::send::{SendError, Sender};
 use super::snapshot::SnapshotData;
 use super::types::{Snapshot, Types, Vote};
@@ -56,6 +58,7 @@ pub(crate) struct PeerLinks {
     pub(crate) known: Arc<dyn Fn() -> LocalState + Send + Sync>,
     pub(crate) confirmations: Arc<Confirmations>,
     pub(crate) failover: Arc<Failover>,
+    pub(crate) quorum_loss: Arc<QuorumLoss>,
     pub(crate) sender: Sender,
     /// The main threads, on which snapshots are sent. That is much work, and waits for the disk.
     pub(crate) main: Handle,
@@ -364,24 +367,25 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for PeerNetwork<R> {
         &mut self,
         request: AppendEntriesRequest<Types<R>>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types<R>>, RPCError<Types<R>>> {
+    ) -> Result<AppendResult<Types<R>>, RPCError<Types<R>>> {
         let asked = SentRequest::of::<R>(&request, self.links.confirmations.round());
+        // Only heartbeats come this way.
+        if self.links.quorum_loss.is_silent(asked.term, self.links.clock.now()) {
+            return Err(RPCError::Unreachable(Unreachable::from_string("this leader has lost its quorum")));
+        }
         let request = wire::append(self.header(), request);
         let response = self.call(&option, async move |mut client| client.append(request).await).await?;
         self.heard(response.header.as_ref());
         let mut result = wire::append_result_from(response).map_err(|error| self.nonsense(&error))?;
         check_answer(&self.links, self.target, &mut result, asked).map_err(RPCError::Unreachable)?;
-        Ok(result.into())
+        Ok(result.map_err(Into::into))
     }
 
     fn stream_append<'s, I>(
         &'s mut self,
         mut input: I,
         option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<Types<R>>, RPCError<Types<R>>>>, RPCError<Types<R>>>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types<R>>, RPCError<Types<R>>>>, RPCError<Types<R>>>>
     where
         I: Stream<Item = AppendEntriesRequest<Types<R>>> + OptionalSend + Unpin + 'static,
     {
@@ -395,6 +399,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for PeerNetwork<R> {
             let window = Arc::new(Window::new());
             let (target, links, sent) = (self.target, self.links.clone(), window.clone());
             let (owed, forgiven) = (window.clone(), window.clone());
+            let (input, owner) = revocable(input);
             let input = input.inspect(move |_| owed.owe());
             let (can_wait, said) = watch::channel(false);
             let input =
@@ -423,9 +428,10 @@ impl<R: AsyncRuntime> RaftNetworkV2<Types<R>> for PeerNetwork<R> {
             };
             let links = self.links.clone();
             let answers = Answers { target, links, window, responses, can_wait, ended: false };
-            let answers =
-                stream::unfold(answers, |mut answers| async move { Some((answers.next::<R>().await?, answers)) });
-            Ok(answers.boxed())
+            let answers = stream::unfold((answers, owner), |(mut answers, owner)| async move {
+                Some((answers.next::<R>().await?, (answers, owner)))
+            });
+            Ok(answers.map(|answer| Ok(answer?.map_err(Into::into))).boxed())
         })
     }
 

@@ -2,11 +2,12 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{Fatal, RaftError};
-use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult, VoteRequest};
+use openraft::raft::{AppendEntriesRequest, AppendResult, StreamAppendError, VoteRequest};
 use openraft::{AsyncRuntime, Raft};
 use parking_lot::Mutex;
 use ticketrail_proto::raft as pb;
@@ -16,6 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::apply_hints::ApplyHints;
 use super::failover::Failover;
+use super::log::LogStorage;
 use super::plausibility::LocalState;
 use super::receive::Receiver;
 use super::runtime::Runtime;
@@ -32,6 +34,9 @@ pub(crate) struct Service<R: AsyncRuntime> {
     pub(crate) messages: Arc<PeerMessages>,
     pub(crate) receiver: Arc<Receiver>,
     pub(crate) hints: Arc<ApplyHints>,
+    pub(crate) log: LogStorage,
+    /// How long an append may wait for its sync before this node refuses heartbeats.
+    pub(crate) longest_sync: Duration,
     /// Whether enough other members recognise this disk. Until then this node promises nothing.
     pub(crate) cleared: watch::Receiver<bool>,
     /// The source of Raft's random numbers during a call.
@@ -77,9 +82,13 @@ impl PeerMessages {
         })
     }
 
-    fn vote<R: AsyncRuntime>(&self, mut request: pb::VoteRequest) -> Result<(u64, VoteRequest<Types<R>>), Status> {
+    fn vote<R: AsyncRuntime>(
+        &self,
+        mut request: pb::VoteRequest,
+        own: Vote,
+    ) -> Result<(u64, VoteRequest<Types<R>>), Status> {
         self.take(request.header.take().as_ref(), |from, known| {
-            let asked = wire::vote_request_from::<R>(request)?;
+            let asked = wire::vote_request_from::<R>(request, own)?;
             known.check_vote_request(from, &asked)?;
             Ok(asked)
         })
@@ -102,7 +111,21 @@ impl<R: Runtime> Service<R> {
         if own > last.map(|last| last.index) {
             let heartbeat = AppendEntriesRequest { vote, prev_log_id: last, entries: Vec::new(), leader_commit: last };
             // If the log differs or the term is over, openraft accepts no entry by it, and the snapshot takes its usual course.
-            self.enter(self.raft.append_entries(heartbeat)).await.map_err(|error| stopped::<R>(&error))?;
+            let _ = self.enter(self.raft.append_entries(heartbeat)).await.map_err(|error| stopped::<R>(&error))?;
+        }
+        Ok(())
+    }
+
+    fn own_vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
+    }
+
+    /// openraft answers a heartbeat without waiting for the disk. But a node whose disk hangs must not count for its leader's quorum, or
+    /// both would stay ready while nothing can commit.
+    fn ensure_syncing(&self) -> Result<(), Status> {
+        let waited = self.log.unsynced_for();
+        if waited > self.longest_sync {
+            return Err(Status::unavailable(format!("this node has waited {waited:?} for its disk to sync the log")));
         }
         Ok(())
     }
@@ -117,15 +140,12 @@ impl<R: Runtime> Service<R> {
 }
 
 /// The answer to entries or to a heartbeat. Unless their term is over, this node has heard from a leader.
-fn answer_leader<R: AsyncRuntime>(
-    peers: &Peers,
-    from: u64,
-    result: &StreamAppendResult<Types<R>>,
-) -> pb::AppendResponse {
+fn answer_leader<R: AsyncRuntime>(peers: &Peers, from: u64, result: AppendResult<Types<R>>) -> pb::AppendResponse {
+    let result = result.map_err(StreamAppendError::from);
     if !matches!(result, Err(StreamAppendError::HigherVote(_))) {
         peers.note_led();
     }
-    wire::append_result(peers.header(from), result)
+    wire::append_result(peers.header(from), &result)
 }
 
 fn stopped<R: AsyncRuntime>(error: &RaftError<Types<R>>) -> Status {
@@ -160,13 +180,13 @@ impl<R: Runtime> RaftService for Service<R> {
             },
         );
         let input = futures::stream::iter([first]).chain(rest).boxed();
-        let results: Pin<Box<dyn Stream<Item = Result<StreamAppendResult<Types<R>>, Fatal<Types<R>>>> + Send>> =
+        let results: Pin<Box<dyn Stream<Item = Result<AppendResult<Types<R>>, Fatal<Types<R>>>> + Send>> =
             Box::pin(self.enter(async { self.raft.stream_append(input) }).await);
         let (peers, hints) = (self.messages.peers.clone(), self.hints.clone());
         let answers = results.map(move |result| match result {
             Ok(result) => Ok(pb::AppendResponse {
                 commit_can_wait: !hints.is_awaited(),
-                ..answer_leader::<R>(&peers, from, &result)
+                ..answer_leader::<R>(&peers, from, result)
             }),
             Err(error) => Err(fatal::<R>(&error)),
         });
@@ -177,23 +197,23 @@ impl<R: Runtime> RaftService for Service<R> {
     async fn append(&self, request: Request<pb::AppendRequest>) -> Result<Response<pb::AppendResponse>, Status> {
         self.ensure_cleared()?;
         let (from, request) = self.messages.append::<R>(request.into_inner())?;
-        let previous = request.prev_log_id;
-        let last: Option<LogId> = request.entries.last().map(|entry| entry.log_id).or(previous);
-        let response = self.enter(self.raft.append_entries(request)).await.map_err(|error| stopped::<R>(&error))?;
-        let result = response.into_stream_result(previous, last);
-        Ok(Response::new(answer_leader::<R>(&self.messages.peers, from, &result)))
+        let result = self.enter(self.raft.append_entries(request)).await.map_err(|error| stopped::<R>(&error))?;
+        if result.is_ok() {
+            self.ensure_syncing()?;
+        }
+        Ok(Response::new(answer_leader::<R>(&self.messages.peers, from, result)))
     }
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
         self.ensure_cleared()?;
-        let (from, asked) = self.messages.vote::<R>(request.into_inner())?;
+        let (from, asked) = self.messages.vote::<R>(request.into_inner(), self.own_vote())?;
         let response = self.enter(self.raft.vote(asked)).await.map_err(|error| stopped::<R>(&error))?;
         Ok(Response::new(wire::vote_response(self.messages.peers.header(from), &response)))
     }
 
     async fn pre_vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {
         self.ensure_cleared()?;
-        let (from, asked) = self.messages.vote::<R>(request.into_inner())?;
+        let (from, asked) = self.messages.vote::<R>(request.into_inner(), self.own_vote())?;
         let response = self.enter(self.raft.pre_vote(asked)).await.map_err(|error| stopped::<R>(&error))?;
         Ok(Response::new(wire::vote_response(self.messages.peers.header(from), &response)))
     }

@@ -21,6 +21,7 @@ use ticketrail_storage::state::{AnyState, Applied, StateError};
 use super::budget::Budgeted;
 use super::codec::{log_id_from_store, log_id_to_store, stored_membership_from_bytes, stored_membership_to_bytes};
 use super::log::LogStorage;
+use super::read_ahead::Proposals;
 use super::snapshot::{FlushBuilder, SnapshotData, meta};
 use super::types::{Entry, LogId, Replies, Snapshot, SnapshotMeta, StoredMembership, Types};
 use crate::raft::apply_hints::ApplyHints;
@@ -100,23 +101,39 @@ impl<R: AsyncRuntime> StateMachine<R> {
         Ok(Self { applier, log, untried: 0, worker, work, broken })
     }
 
+    /// Applies a range of entries, in batches.
+    async fn apply_range(&mut self, entries: Vec<Pending<R>>) -> Result<(), io::Error> {
+        let end = entries.last().map_or(0, |(entry, _)| entry.log_id.index.saturating_add(1));
+        let mut proposals = Proposals::new(self.log.clone(), end);
+        let mut chunk = VecDeque::new();
+        let mut bytes = 0;
+        for (entry, responder) in entries {
+            let entry = proposals.restore(entry).await?;
+            bytes += match &entry.payload {
+                EntryPayload::Normal(proposal) => proposal.0.len(),
+                EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+            };
+            chunk.push_back((entry, responder));
+            if chunk.len() >= CHUNK_ENTRIES || bytes >= CHUNK_BYTES {
+                self.apply_chunk(std::mem::take(&mut chunk), std::mem::take(&mut bytes)).await?;
+            }
+        }
+        if chunk.is_empty() { Ok(()) } else { self.apply_chunk(chunk, bytes).await }
+    }
+
     /// Applies a batch with so many payload `bytes`.
     async fn apply_chunk(&mut self, mut entries: VecDeque<Pending<R>>, bytes: usize) -> Result<(), io::Error> {
-        let mut applied = Ok(());
         if self.untried > 0 {
             self.untried -= 1;
         } else if is_small(entries.len(), bytes) {
-            applied = self.applier.apply_in_place(&mut entries, &self.log).map_err(io::Error::other);
+            self.applier.apply_in_place(&mut entries, &self.log).map_err(io::Error::other)?;
             self.untried = if entries.is_empty() { 0 } else { UNTRIED };
         }
-        if applied.is_ok() && !entries.is_empty() {
-            applied = self.hand_over(entries).await;
+        if !entries.is_empty() {
+            self.hand_over(entries).await?;
         }
-        match &applied {
-            Ok(()) => self.applier.hints.reached(),
-            Err(error) => self.broken.report(error.to_string()),
-        }
-        applied
+        self.applier.hints.reached();
+        Ok(())
     }
 
     async fn hand_over(&mut self, entries: VecDeque<Pending<R>>) -> Result<(), io::Error> {
@@ -126,6 +143,29 @@ impl<R: AsyncRuntime> StateMachine<R> {
             Ok(applied) => applied.map_err(io::Error::other),
             Err(oneshot::Canceled) => Err(io::Error::other("expected entries to be applied, but the applier has died")),
         }
+    }
+
+    async fn install(&mut self, expected: &SnapshotMeta, snapshot: SnapshotData) -> Result<(), io::Error> {
+        let checkpoint = self.work.run(move || snapshot.checkpoint()).await.map_err(io::Error::other)?;
+        let found = meta(&checkpoint.applied())?;
+        if found != *expected {
+            return Err(io::Error::other(format!("expected the snapshot {expected}, but its data is of {found}")));
+        }
+        let Applier { store, hints } = self.applier.clone();
+        let install = move || {
+            store.install(&checkpoint)?;
+            hints.reached();
+            hints.seal.load(&store);
+            hints.singletons.wake_all();
+            hints.watches.wake_all();
+            Ok::<_, StateError>(())
+        };
+        self.work.run(install).await.map_err(io::Error::other)
+    }
+
+    /// Reports a failure before openraft learns of it, because openraft may stop without naming the cause.
+    fn reported<T>(&self, result: Result<T, io::Error>) -> Result<T, io::Error> {
+        result.inspect_err(|error| self.broken.report(error.to_string()))
     }
 }
 
@@ -258,23 +298,13 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachine<R> {
         Ok((applied.last.as_ref().map(log_id_from_store), membership))
     }
 
-    async fn apply<Strm>(&mut self, mut entries: Strm) -> Result<(), io::Error>
+    async fn apply<Strm>(&mut self, entries: Strm) -> Result<(), io::Error>
     where
         Strm: Stream<Item = Result<EntryResponder<Types<R>>, io::Error>> + Unpin + OptionalSend,
     {
-        let mut chunk = VecDeque::new();
-        let mut bytes = 0;
-        while let Some((entry, responder)) = entries.try_next().await? {
-            bytes += match &entry.payload {
-                EntryPayload::Normal(proposal) => proposal.0.len(),
-                EntryPayload::Blank | EntryPayload::Membership(_) => 0,
-            };
-            chunk.push_back((entry, responder));
-            if chunk.len() >= CHUNK_ENTRIES || bytes >= CHUNK_BYTES {
-                self.apply_chunk(std::mem::take(&mut chunk), std::mem::take(&mut bytes)).await?;
-            }
-        }
-        if chunk.is_empty() { Ok(()) } else { self.apply_chunk(chunk, bytes).await }
+        let entries = entries.try_collect().await;
+        let applied = self.apply_range(self.reported(entries)?).await;
+        self.reported(applied)
     }
 
     async fn get_snapshot_builder(&mut self) -> FlushBuilder {
@@ -282,21 +312,8 @@ impl<R: AsyncRuntime> RaftStateMachine<Types<R>> for StateMachine<R> {
     }
 
     async fn install_snapshot(&mut self, expected: &SnapshotMeta, snapshot: SnapshotData) -> Result<(), io::Error> {
-        let checkpoint = self.work.run(move || snapshot.checkpoint()).await.map_err(io::Error::other)?;
-        let found = meta(&checkpoint.applied())?;
-        if found != *expected {
-            return Err(io::Error::other(format!("expected the snapshot {expected}, but its data is of {found}")));
-        }
-        let Applier { store, hints } = self.applier.clone();
-        let install = move || {
-            store.install(&checkpoint)?;
-            hints.reached();
-            hints.seal.load(&store);
-            hints.singletons.wake_all();
-            hints.watches.wake_all();
-            Ok::<_, StateError>(())
-        };
-        self.work.run(install).await.map_err(io::Error::other)
+        let installed = self.install(expected, snapshot).await;
+        self.reported(installed)
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<SnapshotData>>, io::Error> {

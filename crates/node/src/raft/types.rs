@@ -24,6 +24,8 @@ impl<R: AsyncRuntime> RaftTypeConfig for Types<R> {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = impls::ChangeMembers<u64, Member>;
     type Payload = Payload;
     type Entry = Entry;
     type Responder<T>
@@ -40,13 +42,13 @@ impl<R: AsyncRuntime> RaftTypeConfig for Types<R> {
 
 pub(crate) type Vote = impls::Vote<LeaderId>;
 pub(crate) type LogId = openraft::LogId<Elected>;
-pub(crate) type Payload = EntryPayload<Proposal, u64, Member>;
+pub(crate) type Payload = EntryPayload<Proposal, Membership>;
 pub(crate) type Entry = impls::Entry<Elected, Payload>;
 pub(crate) type Membership = openraft::Membership<u64, Member>;
-pub(crate) type StoredMembership = openraft::StoredMembership<Elected, u64, Member>;
+pub(crate) type StoredMembership = openraft::StoredMembership<Elected, Membership>;
 /// A snapshot with data of type `D`.
-pub(crate) type Snapshot<D> = openraft::Snapshot<Elected, u64, Member, D>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<Elected, u64, Member>;
+pub(crate) type Snapshot<D> = openraft::Snapshot<Elected, Membership, D>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<Elected, Membership>;
 
 /// An encoded `ticketrail_core::Entry`.
 #[derive(Clone, PartialEq, Eq)]

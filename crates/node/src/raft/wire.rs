@@ -152,13 +152,17 @@ pub(crate) fn vote_request<R: AsyncRuntime>(
         header,
         vote: Some(vote(&request.vote)),
         last_log: request.last_log_id.as_ref().map(log_id),
-        leadership_transfer: request.leadership_transfer,
+        leadership_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
-pub(crate) fn vote_request_from<R: AsyncRuntime>(request: pb::VoteRequest) -> Result<VoteRequest<Types<R>>, WireError> {
+/// A request for a transfer overrides the lease of whichever leader this node follows with its `own` vote. No read relies on a lease.
+pub(crate) fn vote_request_from<R: AsyncRuntime>(
+    request: pb::VoteRequest,
+    own: Vote,
+) -> Result<VoteRequest<Types<R>>, WireError> {
     let mut asked = VoteRequest::new(vote_from(request.vote)?, optional(request.last_log)?);
-    asked.leadership_transfer = request.leadership_transfer;
+    asked.leadership_transfer_from = request.leadership_transfer.then_some(own);
     Ok(asked)
 }
 

@@ -282,6 +282,17 @@ async fn too_much_that_waits_is_refused_and_what_waits_can_be_taken_back() {
 }
 
 #[tokio::test]
+async fn a_committed_entry_that_cannot_be_read_breaks_the_replica() {
+    let rig = Rig::start().await;
+    rig.log.fail_reads(Some("the disk said EIO"));
+    let outcome = rig.call(enqueue("orders", &["one"], 0)).await;
+    assert!(matches!(outcome, Err(CallError::Broken(_) | CallError::Unknown)), "{outcome:?}");
+    let reason = tokio::time::timeout(SOON, rig.node.failed()).await.expect("a reason");
+    assert!(reason.contains("EIO"), "{reason}");
+    assert!(rig.node.shutdown().await.is_err());
+}
+
+#[tokio::test]
 async fn a_failed_fsync_breaks_the_replica_and_acknowledges_nothing() {
     let rig = Rig::start().await;
     rig.log.fail_next_sync("the disk said EIO");

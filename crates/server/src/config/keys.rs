@@ -178,7 +178,7 @@ keys! {
     heartbeat: Age,
     /// The least that a node waits after a silent leader's lease before it starts an election; more than heartbeat.
     election_timeout_min: Age,
-    /// The length of a leader's lease, and the most that a node waits after it before it starts an election; more than election_timeout_min. A single node takes about as long to restart.
+    /// The length of a leader's lease, and the most that a node waits after it before it starts an election; more than election_timeout_min. A follower that restarts votes only after so long.
     election_timeout_max: Age,
     /// How long a graceful stop waits for calls in progress, at most 15 s. The whole stop takes at most 20 s.
     drain_timeout: Age,
