@@ -159,7 +159,8 @@ features! {
     OverdueWork = 12,
     /// A Raft group can be sealed for a switchover.
     Seals = 12,
-    /// A marked saga goes on only on proof, for which it sends checks. Its stuck steps show a new cause of its halt.
+    /// A marked saga goes on only on proof, for which it sends checks, and holds its events until then. Its stuck steps show a new
+    /// cause of its halt.
     StepChecks = 12,
     /// The audit log keeps routine changes of sagas, apart from the changes of operators.
     RoutineAudit = 12,

@@ -20,9 +20,14 @@ impl Instance {
     /// Starts all that can start now. A step that happens at once may let others start, so this goes on until the saga waits
     /// for something, or has ended.
     pub(crate) fn advance(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
-        // Each round begins a step or an undo that was not begun before, turns round, or is the last one.
+        // Each round begins a step or an undo that was not begun before, ends a list, turns round, or is the last one.
         loop {
+            self.screen_events(txn)?;
+            let held = self.record.held_events.len();
             self.advance_items(txn)?;
+            if self.record.held_events.len() > held {
+                continue;
+            }
             let phase = self.phase()?;
             let position = self.record.position();
             let (next, end) = match phase {
@@ -34,7 +39,7 @@ impl Instance {
                 Next::Begin(Steps::NONE) => return Ok(()),
                 Next::Begin(steps) => steps,
                 Next::End => {
-                    self.screen_end(txn)?;
+                    self.halt_without_worker(txn)?;
                     return match self.record.halt_cause().zip(self.graph.all.iter().last()) {
                         // It may have been undone before the restore, so it must not complete either.
                         Some((cause, last)) => self.stick_halted(txn, last.into(), cause),
@@ -48,6 +53,7 @@ impl Instance {
                     self.undo(txn, step.into())?;
                 } else if self.phase()? == phase {
                     self.start(txn, step.into())?;
+                    self.screen_events(txn)?;
                 }
             }
         }
@@ -79,7 +85,7 @@ impl Instance {
             return self.pause_until(txn, at, until_ms);
         }
         match self.step(at.step)?.kind() {
-            StepKind::Immediate => self.end_by_itself(txn, at),
+            StepKind::Immediate => self.done(txn, at, Why::default()),
             StepKind::Queue | StepKind::Signal | StepKind::Pause => match self.own_key(txn, at)? {
                 Ok(own_key) => {
                     self.note(txn, SagaEventKind::StepStarted, Some(at), Why::default());
@@ -130,7 +136,7 @@ impl Instance {
 
     fn pause_until(&mut self, txn: &mut Txn<'_>, at: At, until_ms: u64) -> Result<(), Fault> {
         if until_ms <= txn.header.cluster_ms {
-            return self.end_by_itself(txn, at);
+            return self.done(txn, at, Why::default());
         }
         self.note(txn, SagaEventKind::StepStarted, Some(at), Why::default());
         let open = OpenStep { wait_until_ms: until_ms, ..OpenStep::new(txn, at, false) };

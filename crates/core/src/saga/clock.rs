@@ -62,6 +62,29 @@ impl Instance {
         Ok(until.filter(|until| *until > txn.header.lease_ms))
     }
 
+    /// The limit of an open step, on the lease clock, if its window began now. `None`: it has no window that is running.
+    fn limit_from_now(&self, txn: &Txn<'_>, at: At) -> Result<Option<u64>, Fault> {
+        let is_running = self.record.open(at).is_some_and(|open| !open.undo && open.until_lease_ms != 0);
+        Ok(self.full_time(at, false)?.filter(|_| is_running).map(|time_ms| txn.header.lease_ms.saturating_add(time_ms)))
+    }
+
+    /// The later limit of a step whose saga holds events. Its signal or its worker may be waiting for their subscriber.
+    fn limit_while_holding(&self, txn: &Txn<'_>, at: At) -> Result<Option<u64>, Fault> {
+        if self.record.held_events.is_empty() { Ok(None) } else { self.limit_from_now(txn, at) }
+    }
+
+    /// Gives each running window its full length again.
+    pub(crate) fn restart_windows(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        for at in Vec::from_iter(self.record.open.iter().map(OpenStep::at)) {
+            if let Some((until_lease_ms, open)) = self.limit_from_now(txn, at)?.zip(self.record.open_mut(at)) {
+                drop_timers(txn, self.number, open);
+                open.until_lease_ms = until_lease_ms;
+                set_limit(txn, self.number, open);
+            }
+        }
+        Ok(())
+    }
+
     /// Its deadline has passed.
     pub(crate) fn pass_deadline(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
         self.note(txn, SagaEventKind::Deadline, None, Why::default());
@@ -96,7 +119,7 @@ impl Instance {
     }
 
     fn end_pause(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
-        self.end_by_itself(txn, at)?;
+        self.done(txn, at, Why::default())?;
         self.advance(txn)
     }
 
@@ -166,7 +189,8 @@ pub(crate) fn fire_limit(txn: &mut Txn<'_>, key: &[u8]) -> Result<(), Fault> {
     let found = expecting(txn, saga, |record| overdue(record).is_some())?;
     let Some((at, mut saga)) = found.and_then(|saga| Some((overdue(&saga.record)?, saga))) else { return Ok(()) };
     let check = saga.record.check(at).and_then(|check| check.message);
-    if let Some(until_lease_ms) = saga.limit_after_thaw(txn, at)? {
+    let while_holding = saga.limit_while_holding(txn, at)?.filter(|_| check.is_none());
+    if let Some(until_lease_ms) = while_holding.or(saga.limit_after_thaw(txn, at)?) {
         let open = if check.is_some() { saga.record.check_mut(at) } else { saga.record.open_mut(at) };
         if let Some(open) = open {
             open.until_lease_ms = until_lease_ms;

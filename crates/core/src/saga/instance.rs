@@ -11,7 +11,7 @@ use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::query::{SagaPhase, SagaSearchGap};
 use crate::refs::SagaKey;
-use crate::saga::announce::Announced;
+use crate::saga::announce::{Announced, Announcement};
 use crate::saga::at::{At, Item};
 use crate::saga::definition::{SagaDefinition, SagaStep};
 use crate::saga::definitions::{self, Plan};
@@ -155,6 +155,9 @@ pub(crate) struct SagaRecord {
     /// Absent if it has started below format 12, until it is migrated.
     #[prost(message, optional, tag = "40")]
     pub repeat_window: Option<RepeatWindow>,
+    /// The events that it [holds](crate::saga::lost_calls), oldest first.
+    #[prost(message, repeated, tag = "41")]
+    pub held_events: Vec<Announcement>,
 }
 
 /// A step that is live or stuck.

@@ -1,14 +1,18 @@
 //! A restore also loses cancels and signals. They are resent before the workers start, but clocks run and other signals arrive before
 //! that. So a [marked](crate::saga::marked) saga does nothing final until a worker has acked one of its steps or checks.
 //!
+//! That includes its events. Their steps end as usual, so no signal is refused, and the events wait in the saga's record until it goes
+//! on or compensates. Its next step may depend on their subscribers, so it never gets ahead of them: it holds events only during a halt
+//! or a check, when no step begins, and its windows count from their release.
+//!
 //! Its halts here have the cause `unproven`, but say nothing about its steps: the inboxes are still asked and believed.
 
 use crate::fault::Fault;
 use crate::query::HaltCause;
+use crate::saga::announce;
 use crate::saga::at::At;
 use crate::saga::definition::StepKind;
 use crate::saga::instance::Instance;
-use crate::saga::timeline::Why;
 use crate::state::Txn;
 
 impl Instance {
@@ -21,14 +25,8 @@ impl Instance {
         self.record.proof.iter_mut().for_each(|proof| proof.awaits_worker = false);
     }
 
-    /// Halts the saga if it would complete without a worker, unless it only follows signals: it then does no work that a cancel would stop.
-    pub(crate) fn screen_end(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
-        let only_follows = self.definition.steps.iter().all(|step| step.kind() == StepKind::Signal);
-        if only_follows { Ok(()) } else { self.halt_unless_checking(txn) }
-    }
-
-    /// A saga with open checks waits for those.
-    fn halt_unless_checking(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+    /// Halts the saga if no worker has answered it. One with open checks waits for those.
+    pub(crate) fn halt_without_worker(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
         if self.awaits_worker() && self.record.checks().is_empty() {
             self.halt_unless_halted(txn, HaltCause::Unproven)
         } else {
@@ -42,7 +40,7 @@ impl Instance {
             return Ok(());
         }
         let needs_worker = self.step(at.step)?.kind() == StepKind::Queue && self.is_wanted(txn, at)? != Ok(false);
-        if needs_worker { Ok(()) } else { self.halt_unless_checking(txn) }
+        if needs_worker { Ok(()) } else { self.halt_without_worker(txn) }
     }
 
     /// The window of a step has ended. Halts the saga, and returns true, if it is an optional signal that may have yet to be resent.
@@ -55,13 +53,14 @@ impl Instance {
         Ok(is_early)
     }
 
-    /// Ends a pause or an immediate step. If that would publish an event, the saga halts instead: a subscriber may take the event
-    /// for the outcome.
-    pub(crate) fn end_by_itself(&mut self, txn: &mut Txn<'_>, at: At) -> Result<(), Fault> {
-        if self.awaits_worker() && self.record.halt_cause().is_none() && !self.step(at.step)?.publish.is_empty() {
-            self.halt_unless_halted(txn, HaltCause::Unproven)?;
-            return self.stick_halted(txn, at, HaltCause::Unproven);
+    /// Publishes the held events, unless a halt or a check keeps the saga from going on. It halts if one of them cannot go out now.
+    pub(crate) fn screen_events(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        if self.record.held_events.is_empty() || self.record.awaits_checks() || self.record.halt_cause().is_some() {
+            return Ok(());
         }
-        self.done(txn, at, Why::default())
+        if !self.awaits_worker() {
+            announce::release(txn, self)?;
+        }
+        if self.record.held_events.is_empty() { Ok(()) } else { self.halt_unless_halted(txn, HaltCause::Unproven) }
     }
 }

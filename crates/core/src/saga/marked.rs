@@ -20,7 +20,7 @@ use crate::saga::message::{self, Withdrawn};
 use crate::saga::outcome::Effect;
 use crate::saga::start::{self, StartSaga};
 use crate::saga::timeline::Why;
-use crate::saga::{clock, give_up};
+use crate::saga::{announce, clock, give_up};
 use crate::state::Txn;
 
 /// The code of the steps at which a halted saga is stuck.
@@ -163,7 +163,11 @@ impl Instance {
         } else {
             "check, then retry it or cancel it by force"
         };
+        let held = self.record.held_events.len();
         let text = match cause {
+            HaltCause::Unproven if held > 0 && announce::is_full(self) => {
+                "its events do not fit one log entry; retry it to publish more of them".to_owned()
+            }
             HaltCause::Deadline => format!("the deadline has passed, {doubt}; {advice}"),
             HaltCause::Cancelled => format!("the saga was cancelled, {doubt}; {advice}"),
             HaltCause::Failure => format!("a step has failed, {doubt}; {advice}"),
@@ -182,6 +186,11 @@ impl Instance {
                     .to_owned()
             }
             HaltCause::Undone => "a step was undone before the restore; cancel the saga by force".to_owned(),
+        };
+        let text = match held {
+            0 => text,
+            1 => format!("{text}; it holds 1 event until it goes on"),
+            _ => format!("{text}; it holds {held} events until it goes on"),
         };
         self.stick(txn, at, Why { code: RESTORED, text: &text })
     }

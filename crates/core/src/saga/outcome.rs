@@ -212,6 +212,7 @@ impl Instance {
         if txn.header.has(Feature::FailureDetails) && self.phase()? == SagaPhase::Running {
             self.record.failure = self.record.events.last().cloned();
         }
+        announce::drop_held(txn, self);
         self.withdraw_checks(txn)?;
         self.close_halted(txn)?;
         self.end_deferrals(txn, None)?;

@@ -7,6 +7,7 @@ use crate::saga::at::At;
 use crate::saga::complete::{CompleteStep, StepCompleted, StepResult};
 use crate::saga::definition::StepKind;
 use crate::saga::instance::{Instance, add};
+use crate::saga::outcome::Effect;
 use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
 use crate::state::Txn;
@@ -29,7 +30,7 @@ pub(super) fn is_kept(saga: &Instance, at: At, part: &CompleteStep, result: &Ste
     })
 }
 
-/// Keeps an output until the step's turn. A failure halts the saga at once.
+/// Keeps an output until the step's turn. A failure ends an optional step, and otherwise halts the saga at once.
 pub(super) fn keep(
     txn: &mut Txn<'_>,
     mut saga: Instance,
@@ -43,15 +44,21 @@ pub(super) fn keep(
         }
         return Ok(StepCompleted { duplicate: true });
     }
-    saga.note(txn, SagaEventKind::StepEarly, Some(at), why);
     match result {
         StepResult::Done(output) => {
+            saga.note(txn, SagaEventKind::StepEarly, Some(at), why);
             saga.put_output(txn, at, output)?;
             add(&mut saga.record.early, Steps::of(at.step));
         }
         StepResult::Failed(_) => {
-            saga.record.set_halt(None);
-            saga.halt(txn, HaltCause::Failure)?;
+            if saga.step(at.step)?.optional {
+                // After a retry, the step would wait for a signal that does not come again.
+                saga.failed(txn, at, Effect::Rejected { was_attempted: false }, why)?;
+            } else {
+                saga.note(txn, SagaEventKind::StepEarly, Some(at), why);
+                saga.record.set_halt(None);
+                saga.halt(txn, HaltCause::Failure)?;
+            }
             saga.advance(txn)?;
             saga.remember_failure(txn, at, why);
         }

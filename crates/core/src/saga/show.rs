@@ -105,7 +105,6 @@ fn show_event(saga: &Instance, event: &EventRecord) -> Result<SagaEvent, Fault> 
 impl Instance {
     /// Its status, in the words of its definition.
     pub(crate) fn status(&self) -> Result<String, Fault> {
-        let at = self.record.marks();
         let phase = self.phase()?;
         let is_halted = self.record.halt_cause().is_some();
         let needs_word = self
@@ -116,12 +115,17 @@ impl Instance {
         let review = self.definition.review.as_ref().filter(|_| needs_word);
         let cancelled = self.definition.cancelled.as_ref().filter(|_| phase == SagaPhase::Compensated);
         let by_end = review.map(|review| &review.status).into_iter().chain(cancelled.map(|end| &end.status));
+        Ok(by_end.map(String::as_str).find(|status| !status.is_empty()).unwrap_or(self.status_by_steps()?).to_owned())
+    }
+
+    /// The status of the last done step that has one.
+    pub(crate) fn status_by_steps(&self) -> Result<&str, Fault> {
+        let at = self.record.marks();
         // What was given up while the saga ran is a step, later it is an undo.
-        let not_done = if phase == SagaPhase::Running { at.given_up } else { at.undone };
+        let not_done = if self.phase()? == SagaPhase::Running { at.given_up } else { at.undone };
         let done = at.done.without(at.failed | at.unknown | at.skipped | not_done);
-        let by_step = done.iter().filter_map(|step| self.definition.step(step)).map(|step| &step.status);
-        let last = by_step.filter(|status| !status.is_empty()).last();
-        Ok(by_end.filter(|status| !status.is_empty()).chain(last).next().cloned().unwrap_or_default())
+        let by_step = done.iter().filter_map(|step| self.definition.step(step)).map(|step| step.status.as_str());
+        Ok(by_step.filter(|status| !status.is_empty()).last().unwrap_or_default())
     }
 }
 

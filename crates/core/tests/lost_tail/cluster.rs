@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use ticketrail_core::command::{
-    Command, Commit, CreateQueue, Expire, ExpiredLease, InitCluster, PutSaga, QueueRef, Receive, SagaChange,
-    SagaDefinition, SagaKey, SagaVerb, Tick, UseFormat,
+    Command, Commit, Content, CreateQueue, CreateTopic, Expire, ExpiredLease, InitCluster, PutSaga, QueueRef, Receive,
+    SagaChange, SagaDefinition, SagaKey, SagaVerb, Subscribe, Tick, TopicRef, UseFormat,
 };
-use ticketrail_core::query::{Delivery, Filter, MessageState, SagaInfo};
+use ticketrail_core::query::{Delivery, Filter, HaltCause, MessageState, SagaEventKind, SagaInfo, SagaPhase};
 use ticketrail_core::reply::SagaOutcome;
 use ticketrail_core::{
     Answer, Answered, Entry, LogPosition, MemView, Query, Rejection, Request, RestoreStep, Timestamp, WriteSet, answer,
@@ -18,6 +18,8 @@ use crate::words::MORNING;
 
 /// The queue to which each handler's commit sends a message.
 pub(super) const RECEIPTS: &str = "receipts";
+/// The topic of the order's events, and the queue that gets them.
+pub(super) const NEWS: &str = "news";
 pub(super) const LEASE_MS: u64 = 5_000;
 
 pub(super) fn queue(name: &str) -> QueueRef {
@@ -38,22 +40,29 @@ pub(super) struct Cluster {
     log: Vec<WriteSet>,
     /// What has happened, with the index of the last entry at that moment.
     pub(super) transcript: Vec<String>,
-    /// The first invariant that a restore has broken. The story goes on, to show what that does to the order.
+    /// The first invariant that is broken. The story goes on, to show what that does to the order.
     breach: Option<String>,
+    /// The steps that publish an event.
+    publishing: Vec<String>,
 }
 
 impl Cluster {
     pub(super) fn new(definition: &SagaDefinition) -> Outcome<Self> {
         let (view, base, at) = (MemView::new(), MemView::new(), LogPosition { term: 1, index: 0 });
+        let publishing = definition.steps.iter().filter(|step| !step.publish.is_empty());
+        let publishing = publishing.map(|step| step.name.clone()).collect();
         let mut cluster =
-            Self { view, at, now_ms: MORNING, base, log: Vec::new(), transcript: Vec::new(), breach: None };
+            Self { view, at, now_ms: MORNING, base, log: Vec::new(), transcript: Vec::new(), breach: None, publishing };
         cluster.must(Command::InitCluster(InitCluster { secret: vec![7; 32].into(), ..InitCluster::default() }))?;
         cluster.must(Command::UseFormat(UseFormat::newest()))?;
         let queues = definition.steps.iter().flat_map(|step| [step.queue.as_str(), step.undo.as_str()]);
-        for name in queues.filter(|name| !name.is_empty()).chain([RECEIPTS]) {
+        for name in queues.filter(|name| !name.is_empty()).chain([RECEIPTS, NEWS]) {
             let create = CreateQueue { queue: Some(queue(name)), settings: Some(Default::default()) };
             cluster.must(Command::CreateQueue(create))?;
         }
+        let topic = Some(TopicRef { namespace: "shop".into(), name: NEWS.into() });
+        cluster.must(Command::CreateTopic(CreateTopic { topic: topic.clone(), ..CreateTopic::default() }))?;
+        cluster.must(Command::Subscribe(Subscribe { topic, queue: NEWS.into(), ..Subscribe::default() }))?;
         cluster.must(Command::PutSaga(PutSaga { namespace: "shop".into(), definition: Some(definition.clone()) }))?;
         cluster.take_base();
         Ok(cluster)
@@ -74,7 +83,14 @@ impl Cluster {
         self.now_ms += 1;
         let entry = Entry::new(Timestamp(self.now_ms), vec![Request::anonymous(command)]);
         let mut outcome = apply(&self.view, self.at, &entry)?;
+        let before = self.news_in_halt()?;
         self.view.commit(&outcome.writes);
+        if before.is_some() && self.news_in_halt()?.is_some_and(|after| Some(after) != before) {
+            self.breach.get_or_insert(format!("expected no event during a halt, but entry {} has one", self.at.index));
+        }
+        if self.is_ahead_of_news()? {
+            self.breach.get_or_insert(format!("expected no step before an event, but entry {} has one", self.at.index));
+        }
         self.log.push(outcome.writes);
         Ok(outcome.replies.pop().ok_or("expected a reply")?.map(|reply| reply.answered))
     }
@@ -129,11 +145,42 @@ impl Cluster {
         Ok(saga)
     }
 
+    fn contents(&self, name: &str, state: MessageState) -> Outcome<Vec<Content>> {
+        let (after, filter) = (Bytes::new(), Filter::default());
+        let peek = Query::Peek { queue: queue(name), state, after, limit: 100, filter };
+        let Answer::Messages(Some(page)) = answer(&self.view, &peek)? else { return Err("expected messages".into()) };
+        Ok(page.messages.into_iter().map(|message| message.content).collect())
+    }
+
     pub(super) fn receipts(&self) -> Outcome<Vec<Bytes>> {
-        let (state, after, filter) = (MessageState::Ready, Bytes::new(), Filter::default());
-        let peek = Query::Peek { queue: queue(RECEIPTS), state, after, limit: 100, filter };
-        let Answer::Messages(Some(page)) = answer(&self.view, &peek)? else { return Err("expected receipts".into()) };
-        Ok(page.messages.into_iter().map(|message| message.content.body).collect())
+        Ok(self.contents(RECEIPTS, MessageState::Ready)?.into_iter().map(|content| content.body).collect())
+    }
+
+    /// The steps whose events have been published, in that order.
+    pub(super) fn news(&self) -> Outcome<Vec<String>> {
+        // They share a group, so only the first is ready.
+        let events = [self.contents(NEWS, MessageState::Ready)?, self.contents(NEWS, MessageState::Blocked)?];
+        Ok(events.into_iter().flatten().filter_map(|mut content| content.tags.remove("step")).collect())
+    }
+
+    /// The same; `None`: no cancel has halted the order.
+    fn news_in_halt(&self) -> Outcome<Option<Vec<String>>> {
+        let is_halted = self.saga()?.is_some_and(|saga| saga.halted_by == Some(HaltCause::Cancelled));
+        is_halted.then(|| self.news()).transpose()
+    }
+
+    /// Whether a step has begun although the event of one that ended earlier is not out.
+    fn is_ahead_of_news(&self) -> Outcome<bool> {
+        if self.publishing.is_empty() {
+            return Ok(false);
+        }
+        // A compensation may begin a list, only to undo its items.
+        let goes_on = |saga: &SagaInfo| matches!(saga.phase, SagaPhase::Running | SagaPhase::Completed);
+        let Some(saga) = self.saga()?.filter(|saga| goes_on(saga)) else { return Ok(false) };
+        let earlier = saga.events.iter().rev().skip_while(|event| event.kind != SagaEventKind::StepStarted);
+        let due =
+            earlier.filter(|event| event.kind == SagaEventKind::StepDone && self.publishing.contains(&event.step));
+        Ok(due.count() > self.news()?.len())
     }
 
     pub(super) fn check_records(&self) -> Outcome<()> {

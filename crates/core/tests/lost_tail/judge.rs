@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ticketrail_core::command::SagaStep;
-use ticketrail_core::query::SagaPhase;
+use ticketrail_core::query::{SagaEventKind, SagaPhase};
 
 use super::shapes::{self, PAYMENTS, QUOTE, RATE, SHIP};
 use super::shop::Account;
@@ -26,10 +26,12 @@ pub(super) enum Rule {
     /// No saga completes unasked without an optional step that a lost cluster has refunded.
     RefundIsSeen,
     /// Where all workers have inboxes and answer, no operator is asked for proof, unless a payment depends on an optional step without
-    /// an undo, or the saga has reached its pivot with nothing to ask a worker.
+    /// an undo, or the saga has reached its pivot or an event with nothing to ask a worker.
     InboxesSuffice,
     /// Each saga ends, and completes exactly if its order has shipped.
     EndsAsInLedger,
+    /// The events are those of the first steps that were done, in that order. A completed saga has published them all.
+    Announced,
 }
 
 impl Story {
@@ -60,7 +62,14 @@ impl Story {
     /// Notes the rules that are broken.
     pub(super) fn judge(&mut self, inboxes: Inboxes) -> Outcome<()> {
         self.has_ended()?;
-        let (phase, receipts) = (self.cluster.saga()?.ok_or("expected a saga")?.phase, self.cluster.receipts()?);
+        let saga = self.cluster.saga()?.ok_or("expected a saga")?;
+        let (phase, receipts, news) = (saga.phase, self.cluster.receipts()?, self.cluster.news()?);
+        let publishes =
+            |name: &String| self.definition.steps.iter().any(|step| step.name == *name && !step.publish.is_empty());
+        let done =
+            saga.events.iter().filter(|event| event.kind == SagaEventKind::StepDone).map(|event| event.step.clone());
+        let done = Vec::from_iter(done.filter(publishes));
+        let is_announced = if phase == SagaPhase::Completed { done == news } else { done.starts_with(&news) };
         let has_shipped = self.has_shipped();
         let costs = || self.accounts().filter(|(step, _)| !step.undo.is_empty());
         let payments = if self.is_corrected { 1 } else { self.payments() };
@@ -81,6 +90,7 @@ impl Story {
             (Rule::RefundIsSeen, !(self.has_lost_refund && phase == SagaPhase::Completed && self.lookups.is_empty())),
             (Rule::InboxesSuffice, !(can_prove && self.has_needed_proof)),
             (Rule::EndsAsInLedger, phase == if has_shipped { SagaPhase::Completed } else { SagaPhase::Compensated }),
+            (Rule::Announced, is_announced || saga.events_dropped > 0),
         ];
         self.broken.extend(rules.into_iter().filter(|(_, holds)| !holds).map(|(rule, _)| rule));
         self.cluster.tell(&format!("{phase:?}; {:?}", self.shop));

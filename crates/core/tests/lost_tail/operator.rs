@@ -29,13 +29,14 @@ impl Story {
         self.cluster.change(&format!("stuck at {}, halted by {cause:?}: {what}", step.name), verb).map(drop)
     }
 
-    /// Whether the saga is at a pivot that goes to no worker, with no answer and no step to check. It could overtake a cancel that has
-    /// yet to be resent, and no inbox can say otherwise.
+    /// Whether the saga holds an event or is at a pivot that goes to no worker, with no answer and no step to check. It could overtake a
+    /// cancel that has yet to be resent, and no inbox can say otherwise.
     fn has_nothing_to_ask(&self, saga: &SagaInfo, stuck_at: &str) -> bool {
         let steps = &self.definition.steps;
         let is_done = |name: &str| saga.steps.iter().any(|step| step.name == name && step.state == SagaStepState::Done);
+        let holds_event = saga.events.last().is_some_and(|event| event.text.ends_with("until it goes on"));
         !self.has_answer
-            && steps.iter().any(|step| step.name == stuck_at && step.pivot && step.queue.is_empty())
+            && (holds_event || steps.iter().any(|step| step.name == stuck_at && step.pivot && step.queue.is_empty()))
             && !steps.iter().any(|step| !step.undo.is_empty() && is_done(&step.name))
     }
 

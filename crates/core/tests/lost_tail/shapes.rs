@@ -2,6 +2,7 @@
 
 use ticketrail_core::command::{RetryPolicy, SagaAfter, SagaDefinition, SagaReview, SagaStep};
 
+use super::cluster::NEWS;
 use crate::dice::Dice;
 
 pub(super) const SHIP: &str = "ship";
@@ -69,6 +70,11 @@ pub(super) fn draw(dice: &mut Dice) -> SagaDefinition {
         review: Some(SagaReview { after_ms: Some(2 * WINDOW_MS), ..SagaReview::default() }),
         ..SagaDefinition::default()
     }
+}
+
+/// Lets each outer step publish an event.
+pub(super) fn announce(definition: &mut SagaDefinition) {
+    definition.steps.iter_mut().filter(|step| step.parent.is_empty()).for_each(|step| step.publish = NEWS.into());
 }
 
 /// The names under which a step is delivered.

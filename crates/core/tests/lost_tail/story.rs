@@ -61,7 +61,10 @@ pub(super) struct Story {
 impl Story {
     pub(super) fn new(seed: u64, inboxes: Inboxes) -> Outcome<Self> {
         let mut dice = Dice::new(seed);
-        let definition = shapes::draw(&mut dice);
+        let mut definition = shapes::draw(&mut dice);
+        if seed % 4 == 3 {
+            shapes::announce(&mut definition);
+        }
         let mut queues = [Vec::new(), Vec::new()];
         for step in &definition.steps {
             let has_inbox = inboxes == Inboxes::All || (inboxes == Inboxes::Some && dice.one_in(2));

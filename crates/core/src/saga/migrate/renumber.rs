@@ -184,6 +184,7 @@ fn renumber_record(record: &mut SagaRecord, numbers: &Numbers) {
         payload_keys: _,
         search_gaps: _,
         repeat_window: _,
+        held_events: _,
     } = record;
     for set in [done, failed, undone, given_up, early, skipped, cancelled, unanswered] {
         *set = numbers.set(*set);
