@@ -189,8 +189,8 @@ impl Instance {
         };
         let text = match held {
             0 => text,
-            1 => format!("{text}; it holds 1 event until it goes on"),
-            _ => format!("{text}; it holds {held} events until it goes on"),
+            // Without a count, since more may follow while this text stays.
+            _ => format!("{text}; it holds events until it goes on"),
         };
         self.stick(txn, at, Why { code: RESTORED, text: &text })
     }

@@ -192,7 +192,7 @@ fn the_timeline_shows_that_an_event_is_held_and_dropped() -> Done {
     let mut world = restore(started(vec![approve(), plain("pack")], ORDER)?)?;
     complete(&mut world, "approve", done(""))?;
     let reason = info(&world)?.events.pop().ok_or("expected an event")?.text;
-    assert!(reason.ends_with("it holds 1 event until it goes on"), "{reason}");
+    assert!(reason.ends_with("it holds events until it goes on"), "{reason}");
     force(&mut world)?;
     let lost = info(&world)?.events.into_iter().filter(|event| event.kind == SagaEventKind::NotPublished);
     let lost = Vec::from_iter(lost.map(|event| format!("{} {} {}", event.step, event.code, event.text)));
@@ -337,6 +337,26 @@ fn held_events_that_do_not_fit_one_entry_wait_for_another_retry_before_the_pivot
     retry(&mut world, "ship")?;
     assert_eq!(news(&mut world)?, names);
     inbox(&mut world, "ship", &acked(""))?;
+    assert_eq!(info(&world)?.phase, Completed);
+    Ok(())
+}
+
+#[test]
+fn a_release_that_fills_its_entry_costs_no_event_of_the_pivot_or_after_it() -> Done {
+    let names = ["a", "b", "c", "d", "shipped"];
+    let mut steps = Vec::from_iter(names.map(|name| announced(SagaStep { pivot: name == "shipped", ..signal(name) })));
+    steps.push(announced(step("closed", "", "")));
+    let mut world = restore(started(steps, &"x".repeat(1_000_000))?)?;
+    for name in names {
+        complete(&mut world, name, done(""))?;
+    }
+    retry(&mut world, "shipped")?;
+    assert_eq!(news(&mut world)?, names[..4]);
+    is_halted(&world, "closed", HaltCause::Unproven)?;
+    let reason = info(&world)?.events.pop().ok_or("expected an event")?.text;
+    assert!(reason.starts_with("its events do not fit"), "{reason}");
+    retry(&mut world, "closed")?;
+    assert_eq!(news(&mut world)?, ["shipped", "closed"]);
     assert_eq!(info(&world)?.phase, Completed);
     Ok(())
 }
