@@ -39,7 +39,7 @@ impl Instance {
                 Next::Begin(Steps::NONE) => return Ok(()),
                 Next::Begin(steps) => steps,
                 Next::End => {
-                    self.halt_without_worker(txn)?;
+                    self.screen_end(txn)?;
                     return match self.record.halt_cause().zip(self.graph.all.iter().last()) {
                         // It may have been undone before the restore, so it must not complete either.
                         Some((cause, last)) => self.stick_halted(txn, last.into(), cause),

@@ -26,12 +26,18 @@ impl Instance {
     }
 
     /// Halts the saga if no worker has answered it. One with open checks waits for those.
-    pub(crate) fn halt_without_worker(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+    fn halt_without_worker(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
         if self.awaits_worker() && self.record.checks().is_empty() {
             self.halt_unless_halted(txn, HaltCause::Unproven)
         } else {
             Ok(())
         }
+    }
+
+    /// Halts the saga if it would complete without a worker, unless it only follows signals: it then does no work that a cancel would stop.
+    pub(crate) fn screen_end(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
+        let only_follows = self.definition.steps.iter().all(|step| step.kind() == StepKind::Signal);
+        if only_follows { Ok(()) } else { self.halt_without_worker(txn) }
     }
 
     /// Halts the saga if it would pass its pivot without a worker.

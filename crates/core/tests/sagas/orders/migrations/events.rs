@@ -291,11 +291,11 @@ fn a_saga_of_signals_alone_takes_them_all_and_completes_only_after_a_retry() -> 
 }
 
 #[test]
-fn a_lost_cancel_reaches_such_a_saga_without_events_too() -> Done {
+fn such_a_saga_without_events_completes_by_itself() -> Done {
     let mut world = restore(started(vec![signal("approve")], ORDER)?)?;
     complete(&mut world, "approve", done(""))?;
-    cancel(&mut world)?;
-    is_halted(&world, "approve", HaltCause::Cancelled)
+    assert_eq!(info(&world)?.phase, Completed);
+    Ok(())
 }
 
 #[test]
