@@ -107,9 +107,11 @@ async fn a_burst_of_timers_in_one_queue_does_not_hold_up_another_queue() {
 async fn a_wall_clock_that_leaps_moves_neither_leases_nor_cluster_time_back() {
     let rig = Rig::start().await;
     rig.enqueue("orders", "one").await;
+    // The clocks show the stamp of the last entry, so the stopwatch must start before that entry.
+    let before = Instant::now();
     let got = rig.receive("orders", 0).await;
     let mut last = rig.clocks().await;
-    let began = (Instant::now(), last);
+    let began = (before, last);
     for leap in [3_600_000, -7_200_000, 3_600_000, 86_400_000] {
         rig.clock().jump(leap);
         for n in 0..20 {
