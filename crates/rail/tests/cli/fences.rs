@@ -1,8 +1,5 @@
 //! `--fence` on the changes of an operator.
 
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::{Command, Stdio};
-
 use ticketrail_client::Client;
 use ticketrail_poll::{DEADLINE, until_async};
 
@@ -90,54 +87,19 @@ fn a_singletons_command_purges_elsewhere_until_the_singleton_is_forgotten() {
 }
 
 #[test]
-fn a_fence_holds_everywhere_unless_its_own_cluster_is_known_to_serve() {
+fn a_fence_holds_at_its_own_address_in_any_spelling_and_everywhere_without_a_cluster_id() {
     let server = Server::start(&[]);
     rail(&server, "msg send orders a").ends(0);
     let former = "c1".repeat(16);
     let homes = [
-        format!("{former} closed localhost:1,{}", server.address),
-        format!("{former} closed {}/", server.address.replace("127.0.0.1", "localhost")),
-        format!("{former} closed localhost:1"),
-        "- closed localhost:1".to_owned(),
+        (format!("{former} 192.0.2.1:1,{}/", server.address.replace("127.0.0.1", "localhost")), 5),
+        ("- 192.0.2.1:1".to_owned(), 5),
+        (format!("{former} 192.0.2.1:1"), 0),
     ];
-    for home in homes {
-        let mut purge = Command::new(env!("CARGO_BIN_EXE_rail"));
+    for (home, code) in homes {
+        let mut purge = std::process::Command::new(env!("CARGO_BIN_EXE_rail"));
         purge.args(["queue", "purge", "orders", "--yes", "--fence", "nightly:1", "--address", &server.address]);
         let ran = purge.env("TICKETRAIL_FENCE_HOME", format!("nightly:1 default {home}")).output().expect("it runs");
-        assert_eq!(ran.status.code(), Some(5), "{home}: {ran:?}");
+        assert_eq!(ran.status.code(), Some(code), "{home}: {ran:?}");
     }
-}
-
-#[test]
-fn a_singletons_command_purges_a_restored_cluster_only_while_its_own_still_serves() {
-    let server = Server::start(&[]);
-    rail(&server, "msg send orders a").ends(0);
-    let script = r#"echo ready; while read -r at; do "$0" queue purge orders --yes --address "$at" >&2; echo $?; done"#;
-    let mut holder = server.command(env!("CARGO_BIN_EXE_rail"));
-    holder.args(["singleton", "run", "nightly", "--ttl", "5m", "--timeout", "2s", "--", "sh", "-c", script]);
-    holder.arg(env!("CARGO_BIN_EXE_rail")).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut holder = holder.spawn().expect("started");
-    let mut lines = BufReader::new(holder.stdout.take().expect("stdout")).lines().map_while(Result::ok);
-    assert_eq!(lines.next().as_deref(), Some("ready"));
-    let mut purge = |at: &Server| {
-        writeln!(holder.stdin.as_mut().expect("stdin"), "{}", at.address).expect("written");
-        lines.next().expect("an exit code")
-    };
-
-    let backup = server.dir.path().join("backup").display().to_string();
-    server.rail(&["backup", "create", "--to", &backup]).ends(0);
-    let [copy, successor] = [(); 2].map(|()| {
-        let place = tempfile::tempdir().expect("a directory");
-        let data = place.path().join("data").display().to_string();
-        server.rail(&["backup", "restore", &backup, "--data-dir", &data]).ends(0);
-        Server::start_in(place, &[])
-    });
-    let beside = purge(&copy);
-    drop(server);
-    let instead = purge(&successor);
-    // Otherwise it would try to release the singleton until the end of the lease.
-    holder.kill().expect("killed");
-    holder.wait().expect("ended");
-    assert_eq!((beside.as_str(), instead.as_str()), ("0", "5"));
-    assert_eq!(rail(&successor, "msg peek orders -o json").ends(0).json().as_array().map(Vec::len), Some(1));
 }

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use futures::StreamExt as _;
-use ticketrail_cli::fence_home::{self, Home};
+use ticketrail_cli::fence_home;
 use ticketrail_client::{Client, Error, Held, Reason, Singleton, SingletonInfo};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
@@ -90,11 +90,9 @@ pub(super) async fn run(client: &Client, connection: &Connection, args: Run) -> 
             signal = signals.recv() => return Ok(Exit::Command(killed_by(signal as i32))),
         };
         output::say(format!("holds singleton {name} under epoch {}", held.epoch()));
-        let home = Home::new(client, connection, args.ttl / ASKED_AT).await;
-        let ended = tokio::select! {
-            ended = execute(connection, &home, &args, &held, &children, &mut signals) => ended,
-            never = home.answer() => never,
-        };
+        let cluster = timeout(args.ttl / ASKED_AT, client.admin().cluster()).await.ok().and_then(Result::ok);
+        let cluster_id = cluster.as_ref().map(|cluster| cluster.cluster_id.as_str());
+        let ended = execute(connection, cluster_id, &args, &held, &children, &mut signals).await;
         if let Err(error) = held.release().await
             && error.reason() != Some(&Reason::SingletonLost)
         {
@@ -154,7 +152,7 @@ async fn acquire(singleton: &Singleton, args: &Run) -> Result<Held, Error> {
 /// Runs the command once. Its whole process group is gone before the lease ends.
 async fn execute(
     connection: &Connection,
-    home: &Home<'_>,
+    cluster_id: Option<&str>,
     args: &Run,
     held: &Held,
     children: &Children,
@@ -175,7 +173,7 @@ async fn execute(
         .env("TICKETRAIL_ADDR", connection.addresses.join(","))
         .env("TICKETRAIL_FOLLOW_HINTS", connection.follow_hints.to_string())
         .env("TICKETRAIL_NAMESPACE", &connection.namespace)
-        .env(fence_home::VARIABLE, home.value(&fence))
+        .env(fence_home::VARIABLE, fence_home::value(connection, &fence, cluster_id))
         .env("TICKETRAIL_FENCE", fence)
         // The command is in a process group of its own, which may not read from a terminal.
         .stdin(if io::stdin().is_terminal() { Stdio::null() } else { Stdio::inherit() });
