@@ -13,7 +13,6 @@ use anyhow::Context as _;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use hyper::body::Incoming;
-use hyper::rt::Executor as _;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -99,16 +98,18 @@ impl Services {
             .on_reset(move || resets.iter().for_each(Whence::note_reset));
         let answer: Answer = Box::new(move |mut request| {
             needs_trailers.learn_from(request.headers());
-            if let Some(whence) = &whence {
-                request.extensions_mut().insert(whence.clone());
+            if let Some(whence) = request.extensions().get::<Whence>() {
                 if request.uri().path() == SUBSCRIBE_TO_EVENTS {
                     whence.shorten_buffer();
                     subscribes.store(true, Ordering::Relaxed);
                 }
+                // A call takes memory from its arrival on, and may wait long for its first turn.
+                let calling = Arc::new(whence.calls());
+                request.extensions_mut().insert(calling);
             }
             self.routes.clone().oneshot(request.map(Body::new)).map(|Ok(answer)| answer.map(Body::new)).boxed()
         });
-        closing::serve(connection, ending, self.phase.subscribe(), has_subscribed, answer).await;
+        closing::serve(connection, whence, ending, self.phase.subscribe(), has_subscribed, answer).await;
     }
 
     /// Tells all connections how far the stop has got.
@@ -117,38 +118,49 @@ impl Services {
     }
 }
 
-/// Speaks HTTP/2 on a connection. tonic's own server would start a task for each call.
+/// Speaks HTTP/2 on a connection, and gives each request its `whence`. tonic's own server would start a task for each call.
 pub(crate) async fn answer_all<F>(
     connection: impl Io,
+    whence: Option<Whence>,
     ending: Ending,
     answer: impl Fn(http::Request<Incoming>) -> F + Send + 'static,
 ) where
     F: Future<Output = http::Response<Body>> + Send + 'static,
 {
-    answer_within(WINDOWS, connection, ending, answer).await;
+    answer_within(WINDOWS, connection, whence, ending, answer).await;
 }
 
 /// The same with other windows than those of clients.
 pub(crate) async fn answer_within<F>(
     windows: Windows,
     mut connection: impl Io,
+    whence: Option<Whence>,
     ending: Ending,
     answer: impl Fn(http::Request<Incoming>) -> F + Send + 'static,
 ) where
     F: Future<Output = http::Response<Body>> + Send + 'static,
 {
-    answer_boxed(windows, &mut connection, ending, Box::new(move |request| answer(request).boxed())).await;
+    answer_boxed(windows, &mut connection, whence, ending, Box::new(move |request| answer(request).boxed())).await;
 }
 
 type Answer = Box<dyn Fn(http::Request<Incoming>) -> BoxFuture<'static, http::Response<Body>> + Send>;
 
 /// Not generic, so that HTTP/2 is compiled once for all ports and all kinds of connection.
-async fn answer_boxed(windows: Windows, connection: &mut dyn Io, ending: Ending, answer: Answer) {
+async fn answer_boxed(
+    windows: Windows,
+    connection: &mut dyn Io,
+    whence: Option<Whence>,
+    ending: Ending,
+    answer: Answer,
+) {
     let calls = CallSet::new();
-    let beside = calls.clone();
-    let spawner = Spawner::new(move |work| beside.execute(work));
+    let (beside, of_calls) = (calls.clone(), whence.clone());
+    let spawner = Spawner::new(move |work| beside.spawn(work));
     let service = service_fn(move |mut request: http::Request<Incoming>| {
         request.extensions_mut().insert(spawner.clone());
+        if let Some(whence) = &of_calls {
+            request.extensions_mut().insert(whence.clone());
+        }
         answer(request).map(written::count).never_error()
     });
     let serving = http2::Builder::new(calls.clone())
@@ -161,7 +173,8 @@ async fn answer_boxed(windows: Windows, connection: &mut dyn Io, ending: Ending,
         .max_concurrent_streams(CONNECTION_CALLS)
         .max_local_error_reset_streams(REFUSED_CALLS)
         .serve_connection(TokioIo::new(connection), service);
-    calls.run(until_closed(serving, ending, http2::Connection::graceful_shutdown)).await;
+    let is_cut = || whence.as_ref().is_some_and(Whence::is_cut);
+    calls.run(until_closed(serving, ending, http2::Connection::graceful_shutdown), is_cut).await;
 }
 
 /// The descriptions of all services on this port.
@@ -179,7 +192,7 @@ pub(crate) fn calls(traces: Option<Traces>) -> anyhow::Result<Arc<Calls>> {
 
 /// Answers every call on a connection with `UNAVAILABLE`: there is a server, and it waits for a cluster to belong to.
 pub(crate) async fn refuse(connection: impl Io, ending: Ending) {
-    answer_all(connection, ending, |_| async { ticketrail_api::without_a_cluster().into_http() }).await;
+    answer_all(connection, None, ending, |_| async { ticketrail_api::without_a_cluster().into_http() }).await;
 }
 
 /// A server that tonic has generated, with the values of [`OPTIONS`].

@@ -1,5 +1,9 @@
 //! Drill 47: greedy clients ask the leader for several times its memory.
 
+mod burst;
+
+use std::net::SocketAddr;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
@@ -12,7 +16,7 @@ use ticketrail_proto::v1::queue_service_client::QueueServiceClient;
 use ticketrail_proto::v1::{
     ConsumeRequest, ConsumeStart, EnqueueRequest, NewMessage, ProduceRequest, ReceiveRequest, RequestId,
 };
-use tokio::time::timeout;
+use tokio::time::{interval, timeout};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
@@ -27,8 +31,8 @@ use super::Drill;
 pub(super) const DRILL: Drill = Drill {
     number: 47,
     name: "greedy",
-    broken: "Each node has 1 GiB, as in the chart. Clients take 1,200 MiB without acks and read none of it, keep idle streams after large \
-             requests, send 30,000 batches, open 60,000 long polls, leave replies unread, flood streams, \
+    broken: "Each node has 1 GiB, as in the chart. Clients open 600,000 long polls in one burst. Then they take 1,200 MiB without acks \
+             and read none of it, keep idle streams after large requests, send 30,000 batches, open 60,000 long polls, leave replies unread, flood streams, \
              and send 900 MiB of requests at once.",
     holds: "They are refused or cut off, no node is killed for its memory, and the usual load is served afterwards.",
     tools: &[],
@@ -51,6 +55,10 @@ const EMPTY: &str = "empty";
 const ADDRESSES: usize = 4;
 /// How long each kind of greed has before the next one is added.
 const EACH: Duration = Duration::from_secs(10);
+
+const BURST_CONNECTIONS: usize = 600;
+/// The burst puts the leader under pressure, but leaves room for its code and for the kernel.
+const BURST_MIB: Range<u64> = CAP_MIB / 4 * 3..CAP_MIB / 32 * 31;
 
 /// A call. It ends if it is refused or answered.
 type Call = BoxFuture<'static, Result<(), Status>>;
@@ -93,6 +101,9 @@ fn run(scene: &mut Scene) -> anyhow::Result<()> {
     let leader = scene.load_with(usual(scene.options.short))?.at;
     let (name, endpoint) = (scene.world.name(leader).to_owned(), Endpoint::from_shared(addresses[leader].clone())?);
     scene.nemesis.begin(FAULT, &name, &format!("memory.limit_in_bytes {CAP_MIB} MiB"));
+    let peak = runtime.block_on(press_with_burst(scene, leader));
+    let peak = none_is_killed(&groups).and(peak).context("send a burst of long polls")?;
+    scene.say(format!("with a burst of long polls: at most {peak} MiB"));
     let (mut calls, mut peak_mib) = (FuturesUnordered::new(), 0);
     for (number, greed) in ALL.into_iter().enumerate() {
         let mut refused = 0;
@@ -160,6 +171,20 @@ fn run(scene: &mut Scene) -> anyhow::Result<()> {
     none_is_killed(&groups)
 }
 
+/// Returns the leader's most memory, in MiB. These connections close again: they would crowd out the other kinds of greed.
+async fn press_with_burst(scene: &mut Scene, leader: usize) -> anyhow::Result<u64> {
+    let to = scene.world.cluster.addresses()[leader].trim_start_matches("http://").parse()?;
+    let sources = (0..BURST_CONNECTIONS).map(|at| SocketAddr::from((client_address(at % ADDRESSES), 0)));
+    let _connections = burst::send(sources, to, &burst::bytes(&long_poll(), 1_000)).await?;
+    let (begun, mut looks, mut peak_mib) = (Instant::now(), interval(Duration::from_millis(10)), 0);
+    while begun.elapsed() < EACH {
+        looks.tick().await;
+        peak_mib = peak_mib.max(scene.world.cluster.node_mut(leader)?.anonymous_mib()?);
+    }
+    ensure!(BURST_MIB.contains(&peak_mib), "expected a peak within {BURST_MIB:?} MiB, but it is {peak_mib} MiB");
+    Ok(peak_mib)
+}
+
 /// Starts a node in a control group of its own.
 fn start_capped(scene: &mut Scene, at: usize) -> anyhow::Result<Cgroup> {
     let group = Cgroup::make("memory", &scene.options.run, scene.world.name(at))?;
@@ -177,10 +202,13 @@ fn none_is_killed(groups: &[Cgroup]) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn poll(mut client: QueueServiceClient<Channel>) -> Call {
+fn long_poll() -> ReceiveRequest {
     let wait = Duration::from_secs(60).try_into().ok();
-    let request = ReceiveRequest { queue: EMPTY.into(), wait, ..ReceiveRequest::default() };
-    async move { client.receive(request).await.map(drop) }.boxed()
+    ReceiveRequest { queue: EMPTY.into(), wait, ..ReceiveRequest::default() }
+}
+
+fn poll(mut client: QueueServiceClient<Channel>) -> Call {
+    async move { client.receive(long_poll()).await.map(drop) }.boxed()
 }
 
 fn take_unread(client: QueueServiceClient<Channel>) -> Call {

@@ -26,11 +26,20 @@ pub(crate) struct CallSet(Arc<Shared>);
 
 struct Shared {
     /// Calls that were just started.
-    started: Mutex<Vec<BoxFuture<'static, ()>>>,
+    started: Mutex<Vec<(Kind, BoxFuture<'static, ()>)>>,
     /// How many calls have never been polled.
     new: AtomicUsize,
     clock: Clock,
     slice_ends: Mutex<Instant>,
+}
+
+/// What becomes of a call when its connection is cut.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    /// It is dropped, since nobody can get its answer.
+    Answer,
+    /// It goes on, for example to release the leases of a stream.
+    Beside,
 }
 
 /// Wakes the task only while it sleeps. The connection and its calls wake each other all the time, and tokio would wake a second
@@ -54,7 +63,7 @@ impl Shared {
         let started = std::mem::take(&mut *self.started.lock());
         let count = started.len();
         self.new.fetch_add(count, Ordering::Relaxed);
-        calls.extend(started.into_iter().map(|work| Call { work, is_new: true, shared: self.clone() }));
+        calls.extend(started.into_iter().map(|(kind, work)| Call { work, kind, is_new: true, shared: self.clone() }));
         count > 0
     }
 
@@ -66,6 +75,7 @@ impl Shared {
 /// A call that lets other connections go first once the slice is over.
 struct Call {
     work: BoxFuture<'static, ()>,
+    kind: Kind,
     is_new: bool,
     shared: Arc<Shared>,
 }
@@ -87,7 +97,7 @@ impl Future for Call {
 
 impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for CallSet {
     fn execute(&self, call: F) {
-        self.0.started.lock().push(Box::pin(call));
+        self.0.started.lock().push((Kind::Answer, Box::pin(call)));
     }
 }
 
@@ -99,11 +109,19 @@ impl CallSet {
         Self(Arc::new(Shared { started, new, slice_ends: Mutex::new(clock.now()), clock }))
     }
 
+    /// Starts work that outlives the connection.
+    pub(crate) fn spawn(&self, work: BoxFuture<'static, ()>) {
+        self.0.started.lock().push((Kind::Beside, work));
+    }
+
     /// Runs `connection` and the calls that it starts, until all of them have ended.
-    pub(crate) async fn run(self, connection: impl Future<Output = ()>) {
+    ///
+    /// Once it `is_cut`, the connection and its calls are dropped in one step. One slice at a time, among hundreds of busy connections,
+    /// their memory would take seconds to come back, and calls that have yet to begin would take more.
+    pub(crate) async fn run(self, connection: impl Future<Output = ()>, is_cut: impl Fn() -> bool) {
         let (Self(shared), woken) = (self, Arc::<Woken>::default());
         let waker = Waker::from(woken.clone());
-        let (mut connection, mut is_open) = (pin!(connection), true);
+        let mut connection = pin!(Some(connection));
         let mut calls = FuturesUnordered::new();
         let mut has_read_long = false;
         poll_fn(|task| {
@@ -112,19 +130,30 @@ impl CallSet {
             woken.sleeping.take();
             loop {
                 woken.is_woken.store(false, Ordering::SeqCst);
-                // A client that never stops sending must not starve its calls, or start new ones faster than they run.
-                if std::mem::take(&mut has_read_long) || shared.new.load(Ordering::Relaxed) > 0 {
-                    waker.wake_by_ref();
-                } else if is_open {
-                    is_open = connection.as_mut().poll(context).is_pending();
-                    has_read_long = shared.must_yield();
+                if let Some(open) = connection.as_mut().as_pin_mut() {
+                    // A client that never stops sending must not starve its calls, or start new ones faster than they run.
+                    let has_ended = if std::mem::take(&mut has_read_long) || shared.new.load(Ordering::Relaxed) > 0 {
+                        waker.wake_by_ref();
+                        false
+                    } else {
+                        let polled = open.poll(context);
+                        has_read_long = shared.must_yield();
+                        polled.is_ready()
+                    };
+                    shared.add_started(&mut calls);
+                    if is_cut() {
+                        calls =
+                            std::mem::take(&mut calls).into_iter().filter(|call| call.kind == Kind::Beside).collect();
+                        connection.set(None);
+                    } else if has_ended {
+                        connection.set(None);
+                    }
                 }
-                shared.add_started(&mut calls);
                 while calls.poll_next_unpin(context) == Poll::Ready(Some(())) {}
                 if shared.add_started(&mut calls) {
                     waker.wake_by_ref();
                 }
-                if !is_open && calls.is_empty() {
+                if connection.is_none() && calls.is_empty() {
                     return Poll::Ready(());
                 }
                 if !woken.is_woken.load(Ordering::SeqCst) || shared.must_yield() {
@@ -161,11 +190,35 @@ mod tests {
         let (set, (tell, told), (answer, answered)) = (CallSet::new(), oneshot::channel(), oneshot::channel());
         let (connection, call) = (set.clone(), set.clone());
         let work = async { answer.send(told.await.expect("told")).expect("heard") };
-        let running = tokio::spawn(set.run(async move { connection.execute(async move { call.execute(work) }) }));
+        let running =
+            tokio::spawn(set.run(async move { connection.execute(async move { call.spawn(work.boxed()) }) }, || false));
         tokio::task::yield_now().await;
         assert!(!running.is_finished());
         tell.send(7).expect("the call waits");
         assert_eq!((answered.await, running.await.is_ok()), (Ok(7), true));
+    }
+
+    #[tokio::test]
+    async fn a_cut_drops_all_calls_in_one_poll_and_spares_the_work_beside_them() {
+        let (set, begun, is_cut) = (CallSet::new(), Arc::new(AtomicUsize::new(0)), AtomicBool::new(false));
+        for begun in vec![begun.clone(); 100] {
+            set.execute(async move {
+                begun.fetch_add(1, Ordering::Relaxed);
+                use_up_slice();
+                std::future::pending().await
+            });
+        }
+        let (tell, told) = oneshot::channel();
+        set.spawn(told.map(|told| told.expect("told")).boxed());
+        let mut running = pin!(set.run(std::future::pending(), || is_cut.load(Ordering::Relaxed)));
+        while begun.load(Ordering::Relaxed) == 0 {
+            assert_eq!(running.as_mut().now_or_never(), None);
+        }
+        is_cut.store(true, Ordering::Relaxed);
+        assert_eq!(running.as_mut().now_or_never(), None);
+        assert_eq!((begun.load(Ordering::Relaxed), Arc::strong_count(&begun)), (1, 1));
+        tell.send(()).expect("the work beside the calls waits");
+        running.await;
     }
 
     #[tokio::test]
@@ -177,11 +230,12 @@ mod tests {
                 done.fetch_add(1, Ordering::Relaxed);
             });
         }
-        let mut running = pin!(set.run(poll_fn(|context| {
+        let connection = poll_fn(|context| {
             use_up_slice();
             context.waker().wake_by_ref();
             Poll::Pending
-        })));
+        });
+        let mut running = pin!(set.run(connection, || false));
         let mut seen = vec![0];
         while seen.last() != Some(&3) {
             assert!(seen.len() < 100, "the calls starve: {seen:?}");

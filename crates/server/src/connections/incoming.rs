@@ -10,6 +10,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures::Stream;
+use rustix::io::ioctl_fionread;
 use ticketrail_api::{CertificateNames, Memory, Share};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
@@ -101,8 +102,6 @@ pub(crate) struct Connection {
     preface: Option<(usize, Pin<Box<Sleep>>)>,
     /// Since when there has always been something to read.
     reading_since: Option<Instant>,
-    /// The bytes of the last read that had any.
-    last_read: usize,
     /// Dropping this reports that the connection is closed.
     _open: oneshot::Sender<()>,
     pub(super) gone: Option<oneshot::Receiver<()>>,
@@ -116,7 +115,7 @@ impl Connection {
             Port::Http => None,
         };
         let (open, gone) = oneshot::channel();
-        Self { stream, reading_since: None, last_read: 0, line, from, preface, _open: open, gone: Some(gone) }
+        Self { stream, reading_since: None, line, from, preface, _open: open, gone: Some(gone) }
     }
 
     /// The client's address, without the port.
@@ -190,6 +189,11 @@ impl Whence {
         Calling::begin(&self.line)
     }
 
+    /// Whether the server has decided to close this connection at once.
+    pub(crate) fn is_cut(&self) -> bool {
+        self.line.is_cut()
+    }
+
     /// From now on, what is written to this connection is about to be sent. Otherwise megabytes can wait in the socket, where they hold up
     /// pings, and are lost if it closes.
     pub(crate) fn shorten_buffer(&self) {
@@ -228,7 +232,8 @@ impl AsyncRead for Connection {
         // The task registers first, so that it cannot miss a cut that comes just then.
         this.line.reader.register(context.waker());
         this.check()?;
-        ready!(this.line.port.intake.poll_ready(context, this.last_read));
+        // If the socket has failed, the read reports it.
+        ready!(this.line.port.intake.poll_ready(context, || ioctl_fionread(&this.stream).unwrap_or(0)));
         // HTTP/2 reads for as long as there is something.
         let now = this.line.port.clock.now();
         let since = this.reading_since.take().unwrap_or(now);
@@ -244,7 +249,6 @@ impl AsyncRead for Connection {
             this.line.heard();
             this.line.carry(bytes);
             this.line.port.intake.spend(bytes);
-            this.last_read = bytes;
         }
         if let Some((missing, timeout)) = &mut this.preface {
             *missing = missing.saturating_sub(bytes);

@@ -15,6 +15,8 @@ use crate::listen::Port;
 
 /// The memory of a call that waits, or of a connection without calls.
 const CALL_BYTES: usize = 24 << 10;
+/// The memory of a call that has just arrived. It may have taken only 50 bytes to send.
+const NEW_CALL_BYTES: usize = 8 << 10;
 /// The size of a large message.
 const BUFFER_BYTES: usize = 4 << 20;
 /// The memory of a stream that the server has reset. h2 remembers it for a while, and then keeps the memory for later streams.
@@ -166,6 +168,7 @@ pub(crate) struct Calling(Arc<Line>, usize);
 
 impl Calling {
     pub(super) fn begin(line: &Arc<Line>) -> Self {
+        line.port.intake.spend(NEW_CALL_BYTES);
         let mut use_ = line.use_.lock();
         use_.calls += 1;
         use_.events = use_.events.saturating_add(1);

@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 
 use super::trailers::OpenResponses;
 use super::{Answer, WINDOWS, answer_boxed};
-use crate::connections::Ending;
+use crate::connections::{Ending, Whence};
 
 /// How long the last bytes of a connection may take once it is cut off.
 const LINGER: Duration = Duration::from_secs(1);
@@ -35,6 +35,7 @@ pub(crate) enum Phase {
 /// Serves a connection, and closes it.
 pub(super) async fn serve(
     mut connection: OpenResponses,
+    whence: Option<Whence>,
     ending: Ending,
     mut phase: watch::Receiver<Phase>,
     has_subscribed: Arc<AtomicBool>,
@@ -61,7 +62,7 @@ pub(super) async fn serve(
     };
     let is_cut = tokio::select! {
         biased;
-        () = answer_boxed(WINDOWS, &mut connection, Box::pin(async { _ = shutting_down.await }), answer) => false,
+        () = answer_boxed(WINDOWS, &mut connection, whence, Box::pin(async { _ = shutting_down.await }), answer) => false,
         () = cut => true,
     };
     if !is_cut && !is_subscriber() {
@@ -108,7 +109,8 @@ mod tests {
         });
         let (connection, phase) = (OpenResponses::new(Box::new(server), needs), watch::Sender::default());
         let ending = Box::pin(std::future::pending());
-        let mut serving = tokio::spawn(serve(connection, ending, phase.subscribe(), Arc::new(true.into()), answer));
+        let mut serving =
+            tokio::spawn(serve(connection, None, ending, phase.subscribe(), Arc::new(true.into()), answer));
         // The preface, empty settings, and `POST /`.
         client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await?;
         client.write_all(b"\0\0\x03\x01\x05\0\0\0\x01\x83\x86\x84").await?;

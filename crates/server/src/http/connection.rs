@@ -58,12 +58,11 @@ where
 }
 
 async fn answer_http2(router: Router, connection: impl Io, whence: Whence, ending: Ending) {
-    grpc::answer_all(connection, ending, move |mut request| {
+    grpc::answer_all(connection, Some(whence.clone()), ending, move |mut request| {
         // The check against pages of other sites reads `host`, which HTTP/2 has in the URI.
         if let Some(Ok(host)) = request.uri().authority().map(|name| HeaderValue::from_str(name.as_str())) {
             request.headers_mut().insert(header::HOST, host);
         }
-        request.extensions_mut().insert(whence.clone());
         let calling = whence.calls();
         router.clone().oneshot(request).map(move |Ok(answer)| {
             drop(calling);

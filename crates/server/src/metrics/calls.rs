@@ -165,7 +165,7 @@ impl Calls {
         drop(self.begin("", &HeaderMap::new(), None));
     }
 
-    fn begin(self: &Arc<Self>, path: &str, headers: &HeaderMap, calling: Option<Calling>) -> Call {
+    fn begin(self: &Arc<Self>, path: &str, headers: &HeaderMap, calling: Option<Arc<Calling>>) -> Call {
         self.begun.fetch_add(1, Ordering::Relaxed);
         let method = self.paths.get(path).copied().unwrap_or_default();
         let trace = self.traces.as_ref().map(|traces| {
@@ -185,7 +185,7 @@ struct Call {
     code: Code,
     trace: Option<Arc<CallTrace>>,
     /// Keeps the connection from being idle.
-    _calling: Option<Calling>,
+    _calling: Option<Arc<Calling>>,
 }
 
 impl Call {
@@ -247,7 +247,7 @@ where
 
     fn call(&mut self, mut request: Request<Asked>) -> Self::Future {
         let whence = request.extensions().get::<Whence>().cloned();
-        let calling = whence.as_ref().map(Whence::calls);
+        let calling = request.extensions_mut().remove();
         let mut call = self.calls.begin(request.uri().path(), request.headers(), calling);
         if let Some(trace) = &call.trace {
             request.extensions_mut().insert(trace.observer());

@@ -63,7 +63,7 @@ pub(super) async fn each(
 
 async fn serve(connection: impl Io, routes: Routes, main: Handle, ending: Ending) {
     let (heavy, mut is_heavy) = watch::channel(false);
-    let mut serving = answer_within(WINDOWS, connection, ending, move |request| {
+    let mut serving = answer_within(WINDOWS, connection, None, ending, move |request| {
         if HEAVY.contains(&request.uri().path()) {
             heavy.send_replace(true);
         }
