@@ -30,8 +30,6 @@ pub(crate) struct Announced {
     bytes: u64,
     /// How many of the held events this change has added.
     newly_held: usize,
-    /// Whether this change has published held events, which take room from its own.
-    has_released: bool,
 }
 
 impl Announced {
@@ -60,7 +58,8 @@ pub(crate) fn done(txn: &mut Txn<'_>, saga: &mut Instance, step: u32) -> Result<
         return Ok(());
     }
     let is_halted = saga.record.halt_cause().is_some();
-    let is_behind = !saga.record.held_events.is_empty() || (saga.announced.has_released && is_full(saga));
+    // A restore can put many steps into one change that the earlier cluster has ended one by one.
+    let is_behind = !saga.record.held_events.is_empty() || (saga.record.restored.is_some() && is_full(saga));
     let is_held = txn.header.has(Feature::StepChecks) && (saga.is_proving() || is_halted || is_behind);
     // A step that sets no status leaves the saga with the one that it has. That of a halt is over when the event goes out.
     let status = match definition.status.as_str() {
@@ -83,7 +82,6 @@ pub(crate) fn release(txn: &mut Txn<'_>, saga: &mut Instance) -> Result<(), Faul
         saga.restart_windows(txn)?;
     }
     while !saga.record.held_events.is_empty() && !is_full(saga) {
-        saga.announced.has_released = true;
         let event = saga.record.held_events.remove(0);
         publish(txn, saga, STEP_DONE, event)?;
     }

@@ -165,8 +165,11 @@ impl Instance {
         };
         let held = self.record.held_events.len();
         let text = match cause {
-            HaltCause::Unproven if held > 0 && announce::is_full(self) => {
+            HaltCause::Unproven if held > 0 && (announce::is_full(self) || self.has_passed_pivot()) => {
                 "its events do not fit one log entry; retry it to publish more of them".to_owned()
+            }
+            HaltCause::Failure if held > 0 && self.has_passed_pivot() => {
+                "a signal has failed after the pivot; retry the saga, and it waits for that signal again".to_owned()
             }
             HaltCause::Deadline => format!("the deadline has passed, {doubt}; {advice}"),
             HaltCause::Cancelled => format!("the saga was cancelled, {doubt}; {advice}"),

@@ -361,6 +361,53 @@ fn a_release_that_fills_its_entry_costs_no_event_of_the_pivot_or_after_it() -> D
     Ok(())
 }
 
+/// A saga past its pivot whose resent signals have filled one change, so that it is halted at `next`.
+fn overfull(next: SagaStep) -> Result<World, String> {
+    let names = ["shipped", "a", "b", "c", "d"];
+    let mut steps = Vec::from_iter(names.map(|name| announced(SagaStep { pivot: name == "shipped", ..signal(name) })));
+    steps.extend([next.clone(), announced(step("closed", "", ""))]);
+    let mut world = restore(started(steps, &"x".repeat(1_000_000))?)?;
+    for name in names {
+        complete(&mut world, name, done(""))?;
+    }
+    retry(&mut world, "shipped")?;
+    assert_eq!(news(&mut world)?, names[..4]);
+    is_halted(&world, &next.name, HaltCause::Unproven)?;
+    Ok(world)
+}
+
+#[test]
+fn signals_that_are_resent_from_the_pivot_on_lose_no_event() -> Done {
+    let mut world = overfull(announced(signal("delivered")))?;
+    complete(&mut world, "delivered", done(""))?;
+    let reason = info(&world)?.events.pop().ok_or("expected an event")?.text;
+    assert!(reason.starts_with("its events do not fit"), "{reason}");
+    retry(&mut world, "closed")?;
+    assert_eq!(news(&mut world)?, ["d", "delivered", "closed"]);
+    assert_eq!(info(&world)?.phase, Completed);
+    Ok(())
+}
+
+#[test]
+fn a_halt_after_the_pivot_takes_the_failure_of_a_signal() -> Done {
+    for is_optional in [true, false] {
+        let mut world = overfull(SagaStep { optional: is_optional, ..signal("rating") })?;
+        for is_repeat in [false, true] {
+            assert_eq!(complete(&mut world, "rating", StepResult::Failed(failure("NO")))?, completed(is_repeat));
+        }
+        if is_optional {
+            retry(&mut world, "closed")?;
+        } else {
+            is_halted(&world, "rating", HaltCause::Failure)?;
+            retry(&mut world, "rating")?;
+            complete(&mut world, "rating", done(""))?;
+        }
+        assert_eq!(news(&mut world)?, ["d", "closed"]);
+        assert_eq!(info(&world)?.phase, Completed);
+    }
+    Ok(())
+}
+
 #[test]
 fn a_saga_that_an_older_format_has_marked_holds_its_events_from_the_upgrade_on() -> Done {
     let mut world = World::in_format(BEFORE_CHECKS)?;
