@@ -223,6 +223,22 @@ fn a_veto_stands_until_the_same_node_answers_that_it_is_empty() -> anyhow::Resul
 }
 
 #[test]
+fn an_unnamed_node_vetoes_while_a_named_peer_is_missing() -> anyhow::Result<()> {
+    let _turn = turns::together();
+    let mut cluster = Cluster::start(&[])?;
+    let unnamed = cluster.add_place("d", "d")?;
+    cluster.restart(unnamed)?;
+    cluster.kill_all()?;
+    let service = cluster.node(unnamed)?.peer_address().replace("127.0.0.1", "localhost");
+    cluster.set_extra(&["--peer-service-address", &service]);
+    cluster.node(0)?.wipe()?;
+    [unnamed, 0].into_iter().try_for_each(|at| cluster.spawn(at))?;
+    cluster.until("a warning that names the node with the data", |cluster| {
+        Ok(cluster.node(0)?.server.log_of_this_life().contains("was last seen on d.").then_some(()))
+    })
+}
+
+#[test]
 fn a_parallel_start_founds_one_cluster() -> anyhow::Result<()> {
     let _turn = turns::together();
     let mut cluster = Cluster::of(3, &[])?;

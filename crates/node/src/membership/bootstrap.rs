@@ -58,13 +58,23 @@ pub(super) struct Promises {
     pub(super) silent: Vec<String>,
 }
 
-/// What a founder remembers of the nodes that it has discovered. One that has merely left may come back with its data.
+/// What a founder remembers of the nodes that it has asked. One that has merely left may come back with its data.
 #[derive(Default)]
 struct Memory {
     /// `Some`: the founder has met a veto, while it discovered this many nodes. That includes silent ones, whose names it lacks.
     vetoed_among: Option<usize>,
     /// The names of those that had an identity when they last answered.
     with_data: BTreeSet<String>,
+}
+
+impl Memory {
+    /// How an operator overrides a veto, and whose data that gives up.
+    fn advice(&self) -> String {
+        let names = Vec::from_iter(self.with_data.iter().map(String::as_str)).join(", ");
+        let seen =
+            if names.is_empty() { names } else { format!("The data of an earlier cluster was last seen on {names}. ") };
+        format!("{seen}If the earlier cluster is gone for good, restart this node, and it bootstraps a new one")
+    }
 }
 
 /// The veto of a node with this identity against founding `cluster`.
@@ -96,9 +106,7 @@ impl Peering {
                         memory.vetoed_among = None;
                         Round::NotYet(why)
                     }
-                    Round::NotYet(why) => Round::NotYet(format!(
-                        "{why}. If the earlier cluster is gone for good, restart this node, and it bootstraps a new one"
-                    )),
+                    Round::NotYet(why) => Round::NotYet(format!("{why}. {}", memory.advice())),
                     Round::Settled => Round::Settled,
                 }
             } else {
@@ -148,11 +156,13 @@ impl Peering {
             .await?;
         // A promise cannot be taken back. If the founder then gave up, an empty node that has promised would be shut out of
         // the cluster that really exists. So the founder first makes sure that all named peers are empty.
-        let mut promises = self.ask_for_vetoes(cluster).await;
-        if promises.veto.is_none() && promises.silent.is_empty() {
+        let mut promises = self.ask_for_vetoes(cluster, memory).await;
+        if promises.veto.is_none() {
+            // A node with data may be gone by the time that all named peers are up.
             promises = match self.ask_unnamed(cluster, memory).await {
+                Ok(veto @ Some(_)) => Promises { veto, ..promises },
+                _ if !promises.silent.is_empty() => promises,
                 Ok(None) => self.ask_promises(cluster).await,
-                Ok(veto) => Promises { veto, ..promises },
                 Err(why) => {
                     return Ok(Round::NotYet(format!(
                         "expected an answer from every node of peer_service_address, since any may have the data of an earlier \
@@ -188,8 +198,14 @@ impl Peering {
 
     /// Whether at least this many nodes are discovered and answer, and each that has had data has since answered that it is empty.
     async fn are_all_empty(&self, nodes: usize, memory: &mut Memory) -> bool {
+        self.greet_all(&self.named_addresses(), memory).await;
         let answers = self.greet_discovered(memory).await.unwrap_or_default();
         answers.len() >= nodes.max(1) && answers.iter().all(Result::is_ok) && memory.with_data.is_empty()
+    }
+
+    /// The addresses of the other named peers.
+    fn named_addresses(&self) -> Vec<String> {
+        self.config().others().map(|(_, address)| address.clone()).collect()
     }
 
     fn founding_id(&self) -> u64 {
@@ -198,9 +214,10 @@ impl Peering {
     }
 
     /// Asks the named peers whether any of them belongs to another cluster than `cluster`.
-    async fn ask_for_vetoes(&self, cluster: ClusterId) -> Promises {
-        let asked = self.config().others().map(|(name, address)| async move {
-            let answer = self.greet(address).await?;
+    async fn ask_for_vetoes(&self, cluster: ClusterId, memory: &mut Memory) -> Promises {
+        let answers = self.greet_all(&self.named_addresses(), memory).await;
+        let vetoes = self.config().others().zip(answers).map(|((name, _), answer)| {
+            let answer = answer?;
             let names = self.config().names();
             if answer.identity.is_none() && answer.peers != names {
                 let (theirs, mine) = (answer.peers.join(","), names.join(","));
@@ -211,8 +228,8 @@ impl Peering {
             Ok(veto_of(name, answer.identity, cluster))
         });
         let mut promises = Promises { granted: BTreeMap::new(), veto: None, silent: Vec::new() };
-        for answer in join_all(asked).await {
-            match answer {
+        for veto in vetoes {
+            match veto {
                 Ok(None) => {}
                 Ok(Some(veto)) => promises.veto = Some(veto),
                 Err(why) => promises.silent.push(why),
@@ -234,14 +251,17 @@ impl Peering {
         outcome
     }
 
-    /// Asks all nodes that it discovers who they are, and remembers which have data.
     async fn greet_discovered(&self, memory: &mut Memory) -> Result<Vec<Result<pb::HelloResponse, String>>, String> {
-        let addresses = self.discovered().await?;
+        Ok(self.greet_all(&self.discovered().await?, memory).await)
+    }
+
+    /// Asks the nodes at these addresses who they are, and remembers which have data.
+    async fn greet_all(&self, addresses: &[String], memory: &mut Memory) -> Vec<Result<pb::HelloResponse, String>> {
         let answers = join_all(addresses.iter().map(|address| self.greet(address))).await;
         let (with_data, empty): (Vec<_>, Vec<_>) = answers.iter().flatten().partition(|node| node.identity.is_some());
         memory.with_data.retain(|name| empty.iter().all(|node| node.name != *name));
         memory.with_data.extend(with_data.iter().map(|node| node.name.clone()));
-        Ok(answers)
+        answers
     }
 
     /// Asks a node who it is.
@@ -282,8 +302,7 @@ impl Peering {
     }
 
     async fn try_join(&self) -> Result<Round, BootstrapError> {
-        let named: Vec<String> = self.config().others().map(|(_, address)| address.clone()).collect();
-        let Round::NotYet(why) = self.join_through(&named).await? else { return Ok(Round::Settled) };
+        let Round::NotYet(why) = self.join_through(&self.named_addresses()).await? else { return Ok(Round::Settled) };
         Ok(match self.join_through(&self.discovered().await.unwrap_or_default()).await? {
             Round::Settled => Round::Settled,
             Round::NotYet(more) if more.is_empty() => Round::NotYet(why),

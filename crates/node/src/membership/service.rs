@@ -270,6 +270,11 @@ impl MemberService for Peering {
                     Err(why) => not_now(why),
                 }
             }
+            None if node.members.borrow().nodes.is_empty() => not_now(format!(
+                "{} belongs to a cluster, but has received nothing from it. If no node has any data, the first peer has lost its disk \
+                 while it bootstrapped that cluster: empty all data directories",
+                self.member().name
+            )),
             Some(_) | None => not_now(format!(
                 "{} has data of a cluster without a leader: a majority of its voters must run. If their disks are permanently lost, see \
                  `rail cluster recover`",
