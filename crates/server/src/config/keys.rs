@@ -174,7 +174,7 @@ keys! {
     proposal_queue_bytes: Size,
     /// The maximum number of receives waiting for messages; further receives are refused (RATE_LIMITED).
     max_waiting_receives: usize,
-    /// How often the leader sends a heartbeat. Must be longer than the slowest sync of the disk.
+    /// How often the leader sends a heartbeat. Must be longer than the slowest sync of the disk, and than a round trip between nodes.
     heartbeat: Age,
     /// The least that a node waits after a silent leader's lease before it starts an election; more than heartbeat.
     election_timeout_min: Age,
