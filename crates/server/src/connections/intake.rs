@@ -86,15 +86,20 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn calls_use_up_the_allowance_and_then_the_reserve() {
+    async fn only_calls_that_pile_up_use_up_the_allowance_and_then_the_reserve() {
         let port = connections(1);
         let (line, context) = (port.admit([10, 0, 0, 1].into()).expect("room"), Context::from_waker(Waker::noop()));
+        let mut open = Vec::new();
         let may_read_after = |calls| {
-            (0..calls).for_each(|_| drop(Calling::begin(&line)));
+            open.extend((0..calls).map(|_| Calling::begin(&line)));
             [LIGHT_BYTES, 1].map(|unread| port.intake.poll_ready(&context, || unread).is_ready())
         };
         port.intake.allow(1 << 20);
-        assert_eq!([127, 1, 127, 1].map(may_read_after), [[true, true], [false, true], [false, true], [false, false]]);
+        (0..1_000).for_each(|_| drop(Calling::begin(&line)));
+        assert_eq!(
+            [32 + 127, 1, 127, 1].map(may_read_after),
+            [[true, true], [false, true], [false, true], [false, false]]
+        );
     }
 
     #[test]

@@ -17,6 +17,8 @@ use crate::listen::Port;
 const CALL_BYTES: usize = 24 << 10;
 /// The memory of a call that has just arrived. It may have taken only 50 bytes to send.
 const NEW_CALL_BYTES: usize = 8 << 10;
+/// So many calls in progress spend only their bytes of the intake. Otherwise short calls, which keep no memory, would use it up.
+const FREE_CALLS: usize = 32;
 /// The size of a large message.
 const BUFFER_BYTES: usize = 4 << 20;
 /// The memory of a stream that the server has reset. h2 remembers it for a while, and then keeps the memory for later streams.
@@ -168,9 +170,11 @@ pub(crate) struct Calling(Arc<Line>, usize);
 
 impl Calling {
     pub(super) fn begin(line: &Arc<Line>) -> Self {
-        line.port.intake.spend(NEW_CALL_BYTES);
         let mut use_ = line.use_.lock();
         use_.calls += 1;
+        if use_.calls > FREE_CALLS {
+            line.port.intake.spend(NEW_CALL_BYTES);
+        }
         use_.events = use_.events.saturating_add(1);
         let carried = line.carried();
         use_.carried_before = use_.carried_before.wrapping_add(carried);
