@@ -162,6 +162,8 @@ features! {
     /// A marked saga goes on only on proof, for which it sends checks, and holds its events until then. Its stuck steps show a new
     /// cause of its halt.
     StepChecks = 12,
+    /// The events of a saga that do not fit its change are published by a timer, instead of being left out.
+    OverflowedEvents = 12,
     /// The audit log keeps routine changes of sagas, apart from the changes of operators.
     RoutineAudit = 12,
     /// Lockers, in which the console keeps its sign-ins.

@@ -5,8 +5,8 @@ mod numbers;
 
 use bytes::Bytes;
 use ticketrail_core::command::{
-    Ack, CreateQueue, DeleteQueue, Failure, PauseSchedule, PutSaga, QueueSettings, SagaChange, SagaDefinition, SagaKey,
-    SagaStep, SagaVerb, StartRedrive, StartSaga,
+    Ack, CreateQueue, DeleteQueue, DeleteSaga, Failure, PauseSchedule, PutSaga, QueueSettings, SagaChange,
+    SagaDefinition, SagaKey, SagaName, SagaStep, SagaVerb, StartRedrive, StartSaga,
 };
 use ticketrail_core::command::{
     AcquireSingleton, Command, Commit, Content, Enqueue, InitCluster, Overlap, Pause, PauseQueue, PutSchedule,
@@ -17,8 +17,8 @@ use ticketrail_core::invariants::check_all;
 use ticketrail_core::query::{Delivery, QueueInfo, SagaPhase};
 use ticketrail_core::reply::{Answered, SettleOutcome};
 use ticketrail_core::{
-    Answer, Entry, LogPosition, MemView, Query, Rejection, Request, RestoreCommands, RestoreStep, Timestamp, answer,
-    apply, freeze_all, limits, mark_sagas, next_due, replace_secret,
+    Answer, Entry, LogPosition, MemView, Query, Rejection, Request, RestoreCommands, RestoreStep, Timestamp, View as _,
+    answer, apply, freeze_all, limits, mark_sagas, next_due, replace_secret,
 };
 
 /// 2026-01-01T00:00:00Z.
@@ -343,6 +343,19 @@ fn the_clocks_of_a_saga_wait_until_its_queues_are_resumed() {
     assert_eq!(machine.phase("slow"), running, "its step has a whole window from the resume on");
     machine.waits(2_000);
     assert_eq!(machine.phase("slow"), undone);
+}
+
+#[test]
+fn a_saga_whose_definition_is_deleted_is_forgotten_while_queues_are_frozen() {
+    let mut machine = Machine::new();
+    // Its deadline and its window are too near for their timers to be deleted.
+    machine.starts("done", 1_000, 1_000);
+    machine.settles("done", Verdict::Ack(Ack::default()));
+    let saga = Some(SagaName { namespace: "shop".into(), name: "done".into() });
+    machine.does(Command::DeleteSaga(DeleteSaga { saga }));
+    machine.restores_paused();
+    machine.waits(6_000);
+    assert_eq!(machine.view.scan(b"G", b"H", 1).expect("no fault"), [], "expected no record of a saga");
 }
 
 /// Otherwise a queue that is resumed could deliver the pivot of an overdue saga, while another queue keeps its deadline frozen.

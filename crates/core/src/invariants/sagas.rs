@@ -67,6 +67,7 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
         let found = if rows.contains(row) { "is missing" } else { "belongs to no saga" };
         return Err(format!("the row {row:?} {found}"));
     }
+    check_overflows(image)?;
     check_parts(sagas)?;
     check_messages(image)?;
     check_counters(image)
@@ -204,6 +205,22 @@ fn check_timers(image: &Image, id: u64, saga: &SagaRecord) -> Result<(), String>
         }
     }
     Ok(())
+}
+
+/// The sagas with overflowed events have one timer each for them, and no other saga has one.
+fn check_overflows(image: &Image) -> Result<(), String> {
+    let timers = image.timers.iter().filter_map(|key| Timer::parse(key));
+    let mut timed = Vec::from_iter(
+        timers.filter(|timer| matches!(timer, Timer::SagaEvents { .. })).filter_map(|timer| timer.saga()),
+    );
+    timed.sort_unstable();
+    let overflowed = image.sagas.records.iter().filter(|(_, saga)| !saga.overflowed_events.is_empty());
+    let overflowed = Vec::from_iter(overflowed.map(|(id, _)| *id));
+    if timed == overflowed {
+        Ok(())
+    } else {
+        Err(format!("the sagas {overflowed:?} have overflowed events, but {timed:?} have timers"))
+    }
 }
 
 /// Each message of a saga that can still be received is the one that the saga waits for, and it waits for no abandoned one.

@@ -33,6 +33,7 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
             Timer::SagaDeadline { .. }
             | Timer::SagaWait { .. }
             | Timer::SagaRetention { .. }
+            | Timer::SagaEvents { .. }
             | Timer::KeyDue { .. }
             | Timer::KeyReview { .. }
             | Timer::LaneHeads { .. }

@@ -138,6 +138,7 @@ pub(crate) fn stops_timer(txn: &mut Txn<'_>, kind: TimerKind, key: &[u8], value:
                 | Timer::DedupWindow { .. }
                 | Timer::DedupWindows { .. }
                 | Timer::EventId { .. }
+                | Timer::SagaEvents { .. }
                 | Timer::KeyDue { .. }
                 | Timer::KeyReview { .. }
                 | Timer::LaneHeads { .. },

@@ -237,10 +237,16 @@ pub(crate) fn fire_deadline(txn: &mut Txn<'_>, saga: u64, due: u64) -> Result<()
     saga.save(txn)
 }
 
-/// The retention of a saga is over.
+/// The retention of a saga is over. It is kept until its events are out.
 pub(crate) fn fire_retention(txn: &mut Txn<'_>, saga: u64, due: u64) -> Result<(), Fault> {
     let record: Option<SagaRecord> = txn.record("a saga", &keys::saga(saga))?;
     match record.filter(|record| record.forget_ms == due) {
+        Some(mut record) if !record.overflowed_events.is_empty() => {
+            record.forget_ms = txn.header.cluster_ms.saturating_add(1);
+            index::set_timer(txn, Timer::SagaRetention { due: record.forget_ms, saga });
+            txn.put(keys::saga(saga), &record);
+            Ok(())
+        }
         Some(record) => forget::run(txn, saga, &record),
         None => Ok(()),
     }

@@ -158,6 +158,9 @@ pub(crate) struct SagaRecord {
     /// The events that it [holds](crate::saga::lost_calls), oldest first.
     #[prost(message, repeated, tag = "41")]
     pub held_events: Vec<Announcement>,
+    /// The events that [have overflowed](crate::saga::announce), oldest first. It has a timer while there are any.
+    #[prost(message, repeated, tag = "42")]
+    pub overflowed_events: Vec<Announcement>,
 }
 
 /// A step that is live or stuck.
@@ -348,10 +351,14 @@ impl Instance {
         }
     }
 
-    /// The saga with this number; `None`: it has been forgotten.
+    /// The saga with this number; `None`: it has been forgotten. So has one that has ended and whose definition is deleted, although its
+    /// record and its timers stay until its retention is over.
     pub(crate) fn load(txn: &Txn<'_>, number: u64) -> Result<Option<Self>, Fault> {
-        let record = txn.record::<SagaRecord>("a saga", &keys::saga(number))?;
-        record.map(|record| Self::of(txn, number, record)).transpose()
+        let Some(record) = txn.record::<SagaRecord>("a saga", &keys::saga(number))? else { return Ok(None) };
+        if record.forget_ms != 0 && definitions::plan(txn, record.definition, record.version)?.is_none() {
+            return Ok(None);
+        }
+        Self::of(txn, number, record).map(Some)
     }
 
     /// The saga that has this record.

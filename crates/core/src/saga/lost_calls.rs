@@ -2,7 +2,7 @@
 //! that. So a [marked](crate::saga::marked) saga does nothing final until a worker has acked one of its steps or checks.
 //!
 //! That includes its events. Their steps end as usual, so no signal is refused, and the events wait in the saga's record until it goes
-//! on or compensates. Its next step may depend on their subscribers, so it never gets ahead of them: it holds events only during a halt
+//! on or compensates. Its next step may depend on their subscribers, so it releases them first: it holds events only during a halt
 //! or a check, when no step begins, and its windows count from their release.
 //!
 //! Its halts here have the cause `unproven`, but say nothing about its steps: the inboxes are still asked and believed.
@@ -59,14 +59,15 @@ impl Instance {
         Ok(is_early)
     }
 
-    /// Publishes the held events, unless a halt or a check keeps the saga from going on. It halts if one of them cannot go out now.
+    /// Publishes the held events, unless a halt or a check keeps the saga from going on. It halts if no worker has answered it.
     pub(crate) fn screen_events(&mut self, txn: &mut Txn<'_>) -> Result<(), Fault> {
         if self.record.held_events.is_empty() || self.record.awaits_checks() || self.record.halt_cause().is_some() {
             return Ok(());
         }
-        if !self.awaits_worker() {
-            announce::release(txn, self)?;
+        if self.awaits_worker() {
+            self.halt_unless_halted(txn, HaltCause::Unproven)
+        } else {
+            announce::release(txn, self)
         }
-        if self.record.held_events.is_empty() { Ok(()) } else { self.halt_unless_halted(txn, HaltCause::Unproven) }
     }
 }

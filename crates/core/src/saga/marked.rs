@@ -20,7 +20,7 @@ use crate::saga::message::{self, Withdrawn};
 use crate::saga::outcome::Effect;
 use crate::saga::start::{self, StartSaga};
 use crate::saga::timeline::Why;
-use crate::saga::{announce, clock, give_up};
+use crate::saga::{clock, give_up};
 use crate::state::Txn;
 
 /// The code of the steps at which a halted saga is stuck.
@@ -163,14 +163,7 @@ impl Instance {
         } else {
             "check, then retry it or cancel it by force"
         };
-        let held = self.record.held_events.len();
         let text = match cause {
-            HaltCause::Unproven if held > 0 && (announce::is_full(self) || self.has_passed_pivot()) => {
-                "its events do not fit one log entry; retry it to publish more of them".to_owned()
-            }
-            HaltCause::Failure if held > 0 && self.has_passed_pivot() => {
-                "a signal has failed after the pivot; retry the saga, and it waits for that signal again".to_owned()
-            }
             HaltCause::Deadline => format!("the deadline has passed, {doubt}; {advice}"),
             HaltCause::Cancelled => format!("the saga was cancelled, {doubt}; {advice}"),
             HaltCause::Failure => format!("a step has failed, {doubt}; {advice}"),
@@ -190,7 +183,7 @@ impl Instance {
             }
             HaltCause::Undone => "a step was undone before the restore; cancel the saga by force".to_owned(),
         };
-        let text = match held {
+        let text = match self.record.held_events.len() {
             0 => text,
             // Without a count, since more may follow while this text stays.
             _ => format!("{text}; it holds events until it goes on"),

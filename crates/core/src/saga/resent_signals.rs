@@ -14,14 +14,10 @@ use crate::state::Txn;
 
 /// Whether a call is such a signal: one for the pivot, or a failure that the cause `unproven`, `migrated` or `deadline` would hide.
 pub(super) fn is_kept(saga: &Instance, at: At, part: &CompleteStep, result: &StepResult) -> Result<bool, Fault> {
-    let is_pivot = saga.graph.pivot.has(at.step);
-    // Past its pivot, a saga halts only for events that do not fit one change.
-    let is_behind_events =
-        !saga.record.held_events.is_empty() && saga.has_passed_pivot() && saga.record.is_halted_at(at);
-    let may_keep = saga.is_proving() || (is_behind_events && !is_pivot);
-    if part.undo || part.give_up || !may_keep || saga.step(at.step)?.kind() != StepKind::Signal {
+    if part.undo || part.give_up || !saga.is_proving() || saga.step(at.step)?.kind() != StepKind::Signal {
         return Ok(false);
     }
+    let is_pivot = saga.graph.pivot.has(at.step);
     Ok(match (saga.record.halt_cause(), result) {
         (None, _) => is_pivot && saga.record.open(at).is_none(),
         (Some(cause), StepResult::Done(_)) => is_pivot && cause != HaltCause::Undone,

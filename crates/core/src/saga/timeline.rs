@@ -3,7 +3,7 @@
 use crate::limits;
 use crate::query::SagaEventKind;
 use crate::saga::at::{At, Item};
-use crate::saga::instance::Instance;
+use crate::saga::instance::{Instance, SagaRecord};
 use crate::state::Txn;
 
 /// An event, as it is stored with its saga.
@@ -77,12 +77,18 @@ impl Instance {
 
     /// Adds an event at the end of the timeline.
     pub(crate) fn note_always(&mut self, txn: &Txn<'_>, kind: SagaEventKind, at: Option<At>, why: Why<'_>) {
-        let record = &mut self.record;
-        if record.events.len() >= limits::SAGA_EVENTS {
-            record.events.remove(0);
-            record.events_dropped = record.events_dropped.saturating_add(1);
+        self.record.note(txn, kind, at, why);
+    }
+}
+
+impl SagaRecord {
+    /// Adds an event at the end of the timeline.
+    pub(super) fn note(&mut self, txn: &Txn<'_>, kind: SagaEventKind, at: Option<At>, why: Why<'_>) {
+        if self.events.len() >= limits::SAGA_EVENTS {
+            self.events.remove(0);
+            self.events_dropped = self.events_dropped.saturating_add(1);
         }
-        record.events.push(EventRecord {
+        self.events.push(EventRecord {
             at_ms: txn.header.cluster_ms,
             kind: kind.into(),
             step: at.map(|at| at.step),

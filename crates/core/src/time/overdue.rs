@@ -73,9 +73,10 @@ fn owner(view: &dyn View, kind: TimerKind, key: &[u8]) -> Result<TimerOwner, Fau
                 | Timer::KeyReview { queue, .. }
                 | Timer::LaneHeads { queue, .. } => return Ok(TimerOwner::Queue(queue.0)),
                 Timer::EventId { topic, .. } => return Ok(TimerOwner::Topic(topic)),
-                Timer::SagaDeadline { saga, .. } | Timer::SagaWait { saga, .. } | Timer::SagaRetention { saga, .. } => {
-                    saga
-                }
+                Timer::SagaDeadline { saga, .. }
+                | Timer::SagaWait { saga, .. }
+                | Timer::SagaRetention { saga, .. }
+                | Timer::SagaEvents { saga, .. } => saga,
             }
         }
     };

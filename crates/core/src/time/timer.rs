@@ -26,6 +26,8 @@ pub(crate) enum Timer {
     SagaWait { due: u64, saga: u64, step: u32 },
     /// A saga that has ended is forgotten.
     SagaRetention { due: u64, saga: u64 },
+    /// A saga publishes more of its overflowed events.
+    SagaEvents { due: u64, saga: u64 },
     /// The redrive of a queue goes on.
     Redrive { due: u64, queue: QueueId },
     /// A key has credit again, or its hold ends. The number tells the timers of a queue's keys apart; the timer's value is the key.
@@ -50,6 +52,7 @@ const KEY_DUE: u8 = 16;
 const LANE_HEADS: u8 = 17;
 const KEY_REVIEW: u8 = 18;
 const DEDUP_WINDOWS: u8 = 19;
+const SAGA_EVENTS: u8 = 20;
 
 impl Timer {
     /// When it fires, on cluster time.
@@ -65,6 +68,7 @@ impl Timer {
             | Timer::SagaDeadline { due, .. }
             | Timer::SagaWait { due, .. }
             | Timer::SagaRetention { due, .. }
+            | Timer::SagaEvents { due, .. }
             | Timer::KeyDue { due, .. }
             | Timer::LaneHeads { due, .. }
             | Timer::KeyReview { due, .. }
@@ -75,9 +79,10 @@ impl Timer {
     /// The saga that it belongs to; `None`: it belongs to a queue or a topic.
     pub(crate) fn saga(&self) -> Option<u64> {
         match self {
-            Timer::SagaDeadline { saga, .. } | Timer::SagaWait { saga, .. } | Timer::SagaRetention { saga, .. } => {
-                Some(*saga)
-            }
+            Timer::SagaDeadline { saga, .. }
+            | Timer::SagaWait { saga, .. }
+            | Timer::SagaRetention { saga, .. }
+            | Timer::SagaEvents { saga, .. } => Some(*saga),
             Timer::MessageDue { .. }
             | Timer::Resume { .. }
             | Timer::MessageTtl { .. }
@@ -106,6 +111,7 @@ impl Timer {
             Timer::SagaDeadline { saga, .. } => return of_saga(SAGA_DEADLINE, saga, 0),
             Timer::SagaWait { saga, step, .. } => return of_saga(SAGA_WAIT, saga, step.into()),
             Timer::SagaRetention { saga, .. } => return of_saga(SAGA_RETENTION, saga, 0),
+            Timer::SagaEvents { saga, .. } => return of_saga(SAGA_EVENTS, saga, 0),
             Timer::MessageDue { place, .. } => (MESSAGE_DUE, place),
             Timer::Resume { queue, .. } => return of_queue(RESUME, queue, 0),
             Timer::Redrive { queue, .. } => return of_queue(REDRIVE, queue, 0),
@@ -156,6 +162,7 @@ impl Timer {
             SAGA_DEADLINE => Some(Timer::SagaDeadline { due, saga: queue.0 }),
             SAGA_WAIT => Some(Timer::SagaWait { due, saga: queue.0, step: u32::try_from(sequence).ok()? }),
             SAGA_RETENTION => Some(Timer::SagaRetention { due, saga: queue.0 }),
+            SAGA_EVENTS => Some(Timer::SagaEvents { due, saga: queue.0 }),
             _ => None,
         }
     }

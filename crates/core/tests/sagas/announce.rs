@@ -2,19 +2,21 @@
 
 use bytes::Bytes;
 use ticketrail_core::command::{
-    Ack, CancelSaga, Command, CreateQueue, CreateTopic, OnFull, PutSaga, QueueSettings, Receive, SagaChange,
-    SagaDefinition, SagaEnd, SagaKey, SagaStep, SagaVerb, Settle, StartSaga, Subscribe, TopicRef, Verdict,
+    Ack, CancelSaga, Command, CreateQueue, CreateTopic, DeleteSaga, OnFull, PutSaga, QueueSettings, Receive,
+    SagaChange, SagaDefinition, SagaEnd, SagaKey, SagaName, SagaStep, SagaVerb, Settle, StartSaga, Subscribe, TopicRef,
+    UseFormat, Verdict,
 };
 use ticketrail_core::limits;
 use ticketrail_core::query::{MessageInfo, SagaEventKind, SagaPhase};
 use ticketrail_core::reply::Answered;
 
 use crate::sagas::story::commit;
-use crate::sagas::world::{World, key, queue};
+use crate::sagas::world::{BEFORE_CHECKS, World, key, queue};
 
 type Done = Result<(), String>;
 
 const INPUT: &str = "three coffees";
+const RETENTION_MS: u64 = 1_000;
 
 fn play(world: &mut World, command: Command) -> Result<Answered, String> {
     world.play(command)?.map_err(|refusal| format!("{refusal:?}"))
@@ -34,6 +36,7 @@ fn define(world: &mut World, steps: Vec<SagaStep>) -> Done {
         name: "order".into(),
         steps,
         deadline_ms: 60_000,
+        retention_ms: Some(RETENTION_MS),
         cancelled: Some(SagaEnd { status: "CANCELLED".into(), publish: "order-events".into() }),
         ..SagaDefinition::default()
     };
@@ -142,15 +145,48 @@ fn a_shadow_publishes_nothing() -> Done {
     Ok(())
 }
 
-/// The world refuses an entry that writes too much.
-#[test]
-fn events_that_would_fill_an_entry_are_left_out() -> Done {
-    let mut world = World::new()?;
+/// Runs a saga with the most steps, which all publish the largest input at once. The world refuses an entry that writes too much.
+fn overfill(world: &mut World) -> Done {
     let publish =
         |number: usize| SagaStep { name: format!("s{number}"), publish: "order-events".into(), ..SagaStep::default() };
-    define(&mut world, (0..limits::SAGA_STEPS).map(publish).collect())?;
-    subscribe(&mut world, "mail", OnFull::Grow)?;
-    start(&mut world, key("o-1"), vec![b'x'; limits::BODY_BYTES].into())?;
+    define(world, (0..limits::SAGA_STEPS).map(publish).collect())?;
+    subscribe(world, "mail", OnFull::Grow)?;
+    start(world, key("o-1"), vec![b'x'; limits::BODY_BYTES].into())
+}
+
+#[test]
+fn events_that_would_fill_an_entry_follow_in_their_order_and_outlast_their_saga() -> Done {
+    for is_deleted in [false, true] {
+        let mut world = World::in_format(UseFormat::newest())?;
+        overfill(&mut world)?;
+        assert_eq!(unpublished(&world, &key("o-1"))?, (SagaPhase::Completed, vec![]));
+        assert_eq!(world.messages("mail")?.len(), 3);
+        if is_deleted {
+            play(
+                &mut world,
+                Command::DeleteSaga(DeleteSaga {
+                    saga: Some(SagaName { namespace: "shop".into(), name: "order".into() }),
+                }),
+            )?;
+            world.pass(RETENTION_MS)?;
+        }
+        for _ in 0..limits::SAGA_STEPS / 3 {
+            world.pass(1)?;
+        }
+        for number in 0..limits::SAGA_STEPS {
+            assert_eq!(world.messages("mail")?[0].content.tags["step"], format!("s{number}"));
+            let receive = Receive { queues: vec![queue("mail")], max: 1, auto_ack: true, ..Receive::default() };
+            play(&mut world, Command::Receive(receive))?;
+        }
+        assert!(world.messages("mail")?.is_empty());
+    }
+    Ok(())
+}
+
+#[test]
+fn events_that_would_fill_an_entry_are_left_out_before_format_12() -> Done {
+    let mut world = World::in_format(BEFORE_CHECKS)?;
+    overfill(&mut world)?;
     let (phase, left_out) = unpublished(&world, &key("o-1"))?;
     assert_eq!((phase, world.messages("mail")?.len()), (SagaPhase::Completed, 3));
     assert!(left_out.iter().all(|event| event.ends_with("too_many_at_once: order-events")), "{left_out:?}");

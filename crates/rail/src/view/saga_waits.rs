@@ -230,14 +230,8 @@ fn help(saga: &SagaDetails, step: &StepDetails, around: &Around) -> Vec<(&'stati
         return vec![("  why", why_stuck(saga, step)), ("  undo it", give_up)];
     }
     if step.restored {
-        let is_done_pivot = |step: &StepDetails| {
-            step.state == StepState::Done && around.step(&step.name).is_some_and(|known| known.pivot)
-        };
-        let undo = (!saga.steps.iter().any(is_done_pivot)).then_some(("  or undo it", give_up));
-        return [("  why", why_stuck(saga, step)), ("  continue it", retry.unwrap_or_default())]
-            .into_iter()
-            .chain(undo)
-            .collect();
+        let retry = retry.unwrap_or_default();
+        return vec![("  why", why_stuck(saga, step)), ("  continue it", retry), ("  or undo it", give_up)];
     }
     let known = around.step(&step.name);
     // The failure of a pivot turns the saga round.

@@ -185,6 +185,7 @@ fn renumber_record(record: &mut SagaRecord, numbers: &Numbers) {
         search_gaps: _,
         repeat_window: _,
         held_events: _,
+        overflowed_events: _,
     } = record;
     for set in [done, failed, undone, given_up, early, skipped, cancelled, unanswered] {
         *set = numbers.set(*set);

@@ -1,7 +1,6 @@
 //! A marked saga holds its events while a lost cancel may still come, and during a halt.
 
 use ticketrail_core::command::{CreateTopic, Subscribe, TopicRef};
-use ticketrail_core::limits;
 use ticketrail_core::query::{HaltCause, SagaEventKind};
 
 use super::super::marked::{force, is_halted, ship};
@@ -322,89 +321,40 @@ fn an_event_that_a_migration_adds_to_a_running_pause_halts_too() -> Done {
     Ok(())
 }
 
-#[test]
-fn held_events_that_do_not_fit_one_entry_wait_for_another_retry_before_the_pivot() -> Done {
-    let names = ["a", "b", "c", "d", "e", "f"];
-    let steps = names.iter().map(|name| announced(signal(name))).chain([ship()]).collect();
-    let mut world = restore(started(steps, &"x".repeat(limits::BODY_BYTES))?)?;
-    for name in names {
+/// A restored saga with a large input, which has got these signals. Each publishes, and `shipped` is a pivot.
+fn overfull(signals: &[&str], rest: Vec<SagaStep>) -> Result<World, String> {
+    let steps = signals.iter().map(|name| announced(SagaStep { pivot: *name == "shipped", ..signal(name) }));
+    let mut world = restore(started(steps.chain(rest).collect(), &"x".repeat(1_000_000))?)?;
+    for name in signals {
         complete(&mut world, name, done(""))?;
     }
-    retry(&mut world, "ship")?;
-    is_halted(&world, "ship", HaltCause::Unproven)?;
-    let reason = info(&world)?.events.pop().ok_or("expected an event")?.text;
-    assert!(reason.starts_with("its events do not fit"), "{reason}");
-    retry(&mut world, "ship")?;
-    assert_eq!(news(&mut world)?, names);
-    inbox(&mut world, "ship", &acked(""))?;
-    assert_eq!(info(&world)?.phase, Completed);
-    Ok(())
-}
-
-#[test]
-fn a_release_that_fills_its_entry_costs_no_event_of_the_pivot_or_after_it() -> Done {
-    let names = ["a", "b", "c", "d", "shipped"];
-    let mut steps = Vec::from_iter(names.map(|name| announced(SagaStep { pivot: name == "shipped", ..signal(name) })));
-    steps.push(announced(step("closed", "", "")));
-    let mut world = restore(started(steps, &"x".repeat(1_000_000))?)?;
-    for name in names {
-        complete(&mut world, name, done(""))?;
-    }
-    retry(&mut world, "shipped")?;
-    assert_eq!(news(&mut world)?, names[..4]);
-    is_halted(&world, "closed", HaltCause::Unproven)?;
-    let reason = info(&world)?.events.pop().ok_or("expected an event")?.text;
-    assert!(reason.starts_with("its events do not fit"), "{reason}");
-    retry(&mut world, "closed")?;
-    assert_eq!(news(&mut world)?, ["shipped", "closed"]);
-    assert_eq!(info(&world)?.phase, Completed);
-    Ok(())
-}
-
-/// A saga past its pivot whose resent signals have filled one change, so that it is halted at `next`.
-fn overfull(next: SagaStep) -> Result<World, String> {
-    let names = ["shipped", "a", "b", "c", "d"];
-    let mut steps = Vec::from_iter(names.map(|name| announced(SagaStep { pivot: name == "shipped", ..signal(name) })));
-    steps.extend([next.clone(), announced(step("closed", "", ""))]);
-    let mut world = restore(started(steps, &"x".repeat(1_000_000))?)?;
-    for name in names {
-        complete(&mut world, name, done(""))?;
-    }
-    retry(&mut world, "shipped")?;
-    assert_eq!(news(&mut world)?, names[..4]);
-    is_halted(&world, &next.name, HaltCause::Unproven)?;
     Ok(world)
 }
 
 #[test]
-fn signals_that_are_resent_from_the_pivot_on_lose_no_event() -> Done {
-    let mut world = overfull(announced(signal("delivered")))?;
-    complete(&mut world, "delivered", done(""))?;
-    let reason = info(&world)?.events.pop().ok_or("expected an event")?.text;
-    assert!(reason.starts_with("its events do not fit"), "{reason}");
-    retry(&mut world, "closed")?;
-    assert_eq!(news(&mut world)?, ["d", "delivered", "closed"]);
-    assert_eq!(info(&world)?.phase, Completed);
+fn events_that_do_not_fit_the_entry_of_a_retry_follow_by_themselves() -> Done {
+    for signals in [["a", "b", "c", "d", "shipped"], ["shipped", "a", "b", "c", "d"]] {
+        let mut world = overfull(&signals, vec![optional(signal("rating")), announced(step("closed", "", ""))])?;
+        retry(&mut world, "shipped")?;
+        assert_eq!(news(&mut world)?, signals[..4]);
+        assert_eq!(complete(&mut world, "rating", StepResult::Failed(failure("NO")))?, completed(false));
+        assert_eq!(info(&world)?.phase, Completed);
+        world.pass(10)?;
+        assert_eq!(news(&mut world)?, [signals[4], "closed"]);
+    }
     Ok(())
 }
 
 #[test]
-fn a_halt_after_the_pivot_takes_the_failure_of_a_signal() -> Done {
-    for is_optional in [true, false] {
-        let mut world = overfull(SagaStep { optional: is_optional, ..signal("rating") })?;
-        for is_repeat in [false, true] {
-            assert_eq!(complete(&mut world, "rating", StepResult::Failed(failure("NO")))?, completed(is_repeat));
-        }
-        if is_optional {
-            retry(&mut world, "closed")?;
-        } else {
-            is_halted(&world, "rating", HaltCause::Failure)?;
-            retry(&mut world, "rating")?;
-            complete(&mut world, "rating", done(""))?;
-        }
-        assert_eq!(news(&mut world)?, ["d", "closed"]);
-        assert_eq!(info(&world)?.phase, Completed);
-    }
+fn a_cancel_drops_no_event_that_has_been_released() -> Done {
+    let signals = ["a", "b", "c", "d", "e", "f"];
+    let mut world = overfull(&signals, vec![ship()])?;
+    retry(&mut world, "ship")?;
+    force(&mut world)?;
+    assert_eq!(info(&world)?.phase, Compensated);
+    assert_eq!(news(&mut world)?, signals[..4]);
+    world.pass(10)?;
+    assert_eq!(news(&mut world)?, signals[4..]);
     Ok(())
 }
 
