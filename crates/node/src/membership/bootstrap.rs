@@ -73,7 +73,9 @@ impl Memory {
         let names = Vec::from_iter(self.with_data.iter().map(String::as_str)).join(", ");
         let seen =
             if names.is_empty() { names } else { format!("The data of an earlier cluster was last seen on {names}. ") };
-        format!("{seen}If the earlier cluster is gone for good, restart this node, and it bootstraps a new one")
+        format!(
+            "{seen}If the earlier cluster is gone for good, empty or stop its nodes and restart this one, which then bootstraps a new cluster"
+        )
     }
 }
 
