@@ -264,11 +264,8 @@ fn holds_clang_headers(folder: &Path) -> bool {
 
 /// Whether `target` has a compiled RocksDB from a build with the dev profile.
 pub(crate) fn has_built_rocksdb(target: &Path) -> bool {
-    let Ok(builds) = std::fs::read_dir(target.join("debug/build")) else { return false };
-    builds.flatten().any(|build| {
-        build.file_name().to_string_lossy().starts_with("librocksdb-sys-")
-            && build.path().join("out/librocksdb.a").is_file()
-    })
+    let Ok(builds) = std::fs::read_dir(target.join("debug/build/librocksdb-sys")) else { return false };
+    builds.flatten().any(|build| build.path().join("out/librocksdb.a").is_file())
 }
 
 #[cfg(test)]
@@ -321,7 +318,17 @@ mod tests {
     }
 
     #[test]
-    fn a_target_folder_without_rocksdb_means_a_first_build() {
-        assert!(!has_built_rocksdb(Path::new("/nonexistent")));
+    fn rocksdb_is_found_where_cargo_puts_it() -> Result<(), String> {
+        let project = crate::files::Scratch::new("rocksdb-layout")?;
+        let script =
+            r#"fn main() { std::fs::write(std::env::var("OUT_DIR").unwrap() + "/librocksdb.a", "").unwrap(); }"#;
+        let manifest = "[package]\nname = 'librocksdb-sys'\nedition = '2024'\n[workspace]";
+        for (name, text) in [("Cargo.toml", manifest), ("build.rs", script), ("src/lib.rs", "")] {
+            crate::files::write(&project.0.join(name), text)?;
+        }
+        assert!(!has_built_rocksdb(&project.0.join("target")));
+        crate::files::output(Command::new("cargo").args(["build", "--target-dir", "target"]).current_dir(&project.0))?;
+        assert!(has_built_rocksdb(&project.0.join("target")));
+        Ok(())
     }
 }

@@ -60,9 +60,10 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         command.args(args);
         Ok(command)
     };
-    let hunt = chosen.contains(&"planted").then(|| planted::hunt(workspace)).transpose()?;
     let seeds = chosen.contains(&"seeds").then(|| sim(&["--seeds", "200"])).transpose()?;
     let matrix = chosen.contains(&"matrix").then(|| sim(&["matrix"])).transpose()?;
+    // Each build of `sim` replaces the one before, and the hunt needs the one with the bugs.
+    let hunt = chosen.contains(&"planted").then(|| planted::hunt(workspace)).transpose()?;
     let lost_tail = chosen.contains(&"lost-tail").then(|| lost_tail(workspace)).transpose()?;
     let simulated = [("seeds", seeds), ("matrix", matrix), ("planted", hunt), ("lost-tail", lost_tail)];
     let mut report = Report::default();
