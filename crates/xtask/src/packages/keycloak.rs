@@ -6,8 +6,8 @@ use super::{Environment, MARK, Toolchain, empty, is_installed, run_quietly};
 use crate::files;
 use crate::workspace::Workspace;
 
-const VERSION: &str = "26.0.7";
-const SHA256: &str = "a6d770bbf55625781f1225a54a130839cdc1dd4ad5b3b4bbb18c9ac8bca8f8ae";
+const VERSION: &str = "26.7.3";
+const SHA256: &str = "77657f30b7e90d70f727712ce1c967f430fd6a5e9f458d32d8c6df0635345f47";
 
 /// Installs it next to the build. The environment tells the test where it is, and has a JDK.
 pub(crate) fn ensure(workspace: &Workspace) -> Result<Environment, String> {
