@@ -28,7 +28,7 @@ const LOADS: [&str; 8] = [
 pub(super) fn build(workspace: &Workspace) -> Result<PathBuf, String> {
     let host = output(workspace.command("rustc").args(["--print", "host-tuple"]))?;
     let (host, scratch) = (host.trim(), Scratch::new("pgo")?);
-    let mut merge = Command::new(profdata(workspace)?);
+    let mut merge = Command::new(profdata(workspace, &scratch.0.join("probe"))?);
     let instrumented = compile(workspace, host, INSTRUMENT)?;
     let (counts, profile) = (scratch.0.join("counts"), workspace.target().join("pgo/rail.profdata"));
     for nodes in [1, 3] {
@@ -38,22 +38,34 @@ pub(super) fn build(workspace: &Workspace) -> Result<PathBuf, String> {
     compile(workspace, host, &format!("-Cprofile-use={}", profile.display()))
 }
 
-/// Finds an `llvm-profdata` that reads the counts of this toolchain.
-fn profdata(workspace: &Workspace) -> Result<PathBuf, String> {
+/// Finds an `llvm-profdata` that reads the counts of this toolchain, and tries it in the new `folder`.
+fn profdata(workspace: &Workspace, folder: &Path) -> Result<PathBuf, String> {
+    const HINT: &str = "set LLVM_PROFDATA to an llvm-profdata of the LLVM version in `rustc -vV`";
     let program = match std::env::var_os("LLVM_PROFDATA") {
         Some(program) => program.into(),
         None => {
             let libraries = output(workspace.command("rustc").args(["--print", "target-libdir"]))?;
             let program = Path::new(libraries.trim()).with_file_name("bin").join("llvm-profdata");
             if !program.exists() {
-                succeeds(workspace.command("rustup").args(["component", "add", "llvm-tools"])).map_err(|problem| {
-                    format!("{problem}; or set LLVM_PROFDATA to an llvm-profdata of the LLVM version in `rustc -vV`")
-                })?;
+                succeeds(workspace.command("rustup").args(["component", "add", "llvm-tools"]))
+                    .map_err(|problem| format!("{problem}; or {HINT}"))?;
             }
             program
         }
     };
-    output(Command::new(&program).arg("--version")).map(|_| program)
+    let mut merge = Command::new(&program);
+    merge.arg("merge").arg("--output").arg(folder.join("empty.profdata")).arg(empty_counts(workspace, folder)?);
+    output(&mut merge).map_err(|problem| format!("{problem}\n  {HINT}"))?;
+    Ok(program)
+}
+
+/// Returns a file with the counts of an empty program. Their format changes with LLVM's version, and those of `rail` take half an hour.
+fn empty_counts(workspace: &Workspace, folder: &Path) -> Result<PathBuf, String> {
+    let [source, program, counts] = ["empty.rs", "empty", "empty.profraw"].map(|name| folder.join(name));
+    files::write(&source, "fn main() {}")?;
+    output(workspace.command("rustc").arg("-Cprofile-generate").arg(source).arg("-o").arg(&program))?;
+    output(Command::new(program).env("LLVM_PROFILE_FILE", &counts))?;
+    Ok(counts)
 }
 
 /// Compiles the Rust code with these `flags`, one in each line.
