@@ -238,7 +238,8 @@ impl Command {
                  `cargo xtask bench flash-sale` sends 20,000 orders a second for ten minutes, and accounts for each.\n\
                  `cargo xtask bench keys` measures a small key's wait behind a large one's backlog, and what keys cost.\n\
                  `cargo xtask bench archive` measures what an archiver costs the cluster, and the speed of a restore.\n\
-                 `cargo xtask bench sdks [LANG]...` prints each SDK's messages a second, processor time and time to fail over.\n"
+                 `cargo xtask bench sdks [LANG]...` prints each SDK's messages a second, processor time and time to fail over.\n\
+                 With `--rail PROGRAM`, each measures that program instead of building one.\n"
             }
             Command::CheckHistory => {
                 "Builds the checker and judges the run in DIR: its history against a model of the queue and against rules\n\

@@ -1,7 +1,6 @@
 //! `cargo xtask kubernetes`: gets Kubernetes, builds the image, and runs `cluster-tests/kubernetes`.
 
 use std::fs;
-use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use crate::dist::image;
@@ -9,7 +8,7 @@ use crate::dist::notices::Notices;
 use crate::packages;
 use crate::report::Report;
 use crate::tally::Tally;
-use crate::workspace::{Profile, Workspace, become_program};
+use crate::workspace::{Profile, Workspace, become_program, split_rail};
 
 /// The help text of the program, so that showing it needs no build.
 pub(crate) const USAGE: &str = include_str!("../../../cluster-tests/kubernetes/src/usage.txt");
@@ -34,7 +33,7 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
 
 /// Asks first whether the machine permits a run, so that nothing is downloaded in vain.
 pub(crate) fn prepare(workspace: &Workspace, args: &[String]) -> Result<Prepared, String> {
-    let (rail, steps) = split(args)?;
+    let (rail, steps) = split_rail(args)?;
     let program = workspace.build_as_for_tests("kubernetes", &[])?;
     let checked = Command::new(&program).arg("check").args(&steps).status();
     match checked.map_err(|error| format!("expected to start {}, but {error}", program.display()))?.code() {
@@ -61,12 +60,4 @@ impl Prepared {
             None => drop(report.tests("kubernetes", || Ok(Tally { skipped: 1, ..Tally::default() }))),
         }
     }
-}
-
-/// The program of `--rail`, and the other arguments.
-fn split(args: &[String]) -> Result<(Option<PathBuf>, Vec<&String>), String> {
-    let Some(at) = args.iter().position(|arg| arg == "--rail") else { return Ok((None, args.iter().collect())) };
-    let rail = args.get(at + 1).ok_or("expected a program after --rail, but there is none")?;
-    let found = fs::canonicalize(rail).map_err(|error| format!("expected a program at {rail}, but {error}"))?;
-    Ok((Some(found), args[..at].iter().chain(&args[at + 2..]).collect()))
 }

@@ -26,7 +26,7 @@ use crate::files::{self, failed};
 use crate::report::Report;
 use crate::setup::{self, Purpose};
 use crate::tally::Tally;
-use crate::workspace::{Profile, Workspace, become_program};
+use crate::workspace::{GetRail, Profile, Workspace, become_program};
 
 /// The help text.
 pub(crate) const USAGE: &str = "\
@@ -111,8 +111,8 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
 }
 
 /// `cargo xtask bench sdks`. Returns only if that fails, or `args` ask for help.
-pub(crate) fn bench(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
-    understand(args, Languages::parse).map_or_else(Ok, |languages| together::bench(workspace, &languages))
+pub(crate) fn bench(workspace: &Workspace, rail: GetRail<'_>, args: &[String]) -> Result<ExitCode, String> {
+    understand(args, Languages::parse).map_or_else(Ok, |languages| together::bench(workspace, rail, &languages))
 }
 
 /// Reads `args`. If they ask for help or make no sense, this prints the answer, and the error is the exit code.

@@ -265,6 +265,17 @@ pub(crate) fn help_or_become(
     become_program(start()?.args(args))
 }
 
+/// Returns the path of a `rail`, which it may have to build first. So a command calls it only once its arguments are known to be good.
+pub(crate) type GetRail<'a> = &'a dyn Fn() -> Result<PathBuf, String>;
+
+/// The program that `--rail` names in `args`, and the other arguments.
+pub(crate) fn split_rail(args: &[String]) -> Result<(Option<PathBuf>, Vec<String>), String> {
+    let Some(at) = args.iter().position(|arg| arg == "--rail") else { return Ok((None, args.to_vec())) };
+    let rail = args.get(at + 1).ok_or("expected a program after --rail, but there is none")?;
+    let found = std::fs::canonicalize(rail).map_err(|error| format!("expected a program at {rail}, but {error}"))?;
+    Ok((Some(found), [&args[..at], &args[at + 2..]].concat()))
+}
+
 /// PATH with ccache's compilers first. `None`: they are not installed, or are first already.
 pub(crate) fn path_with_ccache() -> Option<std::ffi::OsString> {
     if !Path::new(CCACHE).is_dir() {
@@ -296,6 +307,15 @@ mod tests {
         for (package, _) in lowered {
             assert!(raised.contains(&(package, "3")), "expected level 3 for {package} in release-lto");
         }
+    }
+
+    #[test]
+    fn a_named_rail_is_taken_out_of_the_arguments_and_must_exist() {
+        let split = |line: &str| split_rail(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+        assert_eq!(split("keys go"), Ok((None, vec!["keys".to_owned(), "go".to_owned()])));
+        assert_eq!(split("keys --rail / go"), Ok((Some("/".into()), vec!["keys".to_owned(), "go".to_owned()])));
+        assert!(split("keys --rail").is_err_and(|problem| problem.contains("after --rail")));
+        assert!(split("--rail no-such-rail").is_err_and(|problem| problem.contains("at no-such-rail")));
     }
 
     /// The linker refuses a source that is in no unit, or in two.

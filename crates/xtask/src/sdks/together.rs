@@ -10,7 +10,7 @@ use super::tasks::Sdks;
 use super::{Languages, RUST};
 use crate::report::Report;
 use crate::tally::skips_are_failures;
-use crate::workspace::{Profile, RAIL_BIN, Workspace, become_program};
+use crate::workspace::{GetRail, RAIL_BIN, Workspace, become_program};
 
 /// The program that runs the suite.
 pub(super) const RUNNER: &str = "conformance";
@@ -139,12 +139,12 @@ pub(crate) fn demo(workspace: &Workspace, rail: &Path, args: &[&String]) -> Resu
 }
 
 /// Builds optimised programs, then replaces this process with the benchmark of the SDKs. Returns only if that fails.
-pub(super) fn bench(workspace: &Workspace, languages: &Languages) -> Result<ExitCode, String> {
+pub(super) fn bench(workspace: &Workspace, rail: GetRail<'_>, languages: &Languages) -> Result<ExitCode, String> {
     let mut report = Report::default();
     let mut sdks = Sdks::prepare(workspace, &languages.sdks, &mut report);
     sdks.build(&mut report);
     report.into_result()?;
-    let rail = workspace.build_rail(Profile::ReleaseLto)?;
+    let rail = rail()?;
     let optimised = || workspace.build(RUST_DRIVER, &["--package", RUST_DRIVER_PACKAGE, "--profile=release-lto"]);
     let rust_driver = languages.rust.then(optimised).transpose()?;
     let suite =
