@@ -38,6 +38,9 @@ pub trait Replica {
     /// The last entry of a Raft group's state. A group that the base lacks is empty.
     fn applied(&mut self, group: u32) -> Result<Option<EntryId>, Error>;
 
+    /// The checksum of a Raft group's state, as an [`Entry`] has it.
+    fn state_checksum(&mut self, group: u32) -> Result<u64, Error>;
+
     /// Applies the entries that follow it, and verifies their checksums first. If it stops among them, returns the time of `until`.
     fn apply(&mut self, group: u32, entries: &[Entry], until: Until) -> Result<Option<u64>, Error>;
 
@@ -110,6 +113,8 @@ struct Cursor {
     /// The hash of the chunk before it.
     previous: String,
     until_ms: u64,
+    /// The replica's entries before this index are known to be those of the chain. `None`: version 0.3.0 did not keep it.
+    verified_before: Option<u64>,
 }
 
 /// What a pass over all chains has found.
@@ -249,6 +254,7 @@ impl<'a, R: Replica> Replay<'a, R> {
                 // An earlier listing does not show what lies behind a newer hole.
                 return if number < listed { Err(chain.missing(number)) } else { Ok(list && !lists_now) };
             };
+            let is_verified = self.is_verified(group)? || self.verify(&chain.url(number), &chunk)?;
             if let Some(at_ms) = self.apply(&chain.url(number), &chunk, until)? {
                 if until == Until::Time(at_ms) {
                     self.go_on_to_purge(chunk, at_ms).await?;
@@ -257,10 +263,36 @@ impl<'a, R: Replica> Replay<'a, R> {
                 self.stopped.insert(group);
                 return Ok(false);
             }
-            let cursor = Cursor { next: number + 1, previous: hash, until_ms: chunk.header.until_ms };
-            self.progress.cursors.insert(group, cursor);
+            let cursor = self.progress.cursors.entry(group).or_default();
+            (cursor.next, cursor.previous) = (number + 1, hash);
+            if is_verified {
+                let next = index_after(self.replica.applied(group)?);
+                (cursor.until_ms, cursor.verified_before) = (chunk.header.until_ms, Some(next));
+            }
         }
         Ok(true)
+    }
+
+    /// Whether all entries of the replica are known to be those of the chain. Only then do the chain's times hold for it: after a
+    /// rollback of the cluster, other entries have the same indexes.
+    fn is_verified(&mut self, group: u32) -> Result<bool, Error> {
+        let next = index_after(self.replica.applied(group)?);
+        Ok(self
+            .progress
+            .cursors
+            .get(&group)
+            .and_then(|cursor| cursor.verified_before)
+            .is_none_or(|index| index == next))
+    }
+
+    /// Whether a chunk reaches the replica's last entry. If it ends there, this compares the checksums; otherwise applying it does.
+    fn verify(&mut self, shown: &str, chunk: &Chunk) -> Result<bool, Error> {
+        let (group, Some(last)) = (chunk.header.group, chunk.entries.last()) else { return Ok(false) };
+        let (end, next) = (index_after(Some(last.id)), index_after(self.replica.applied(group)?));
+        if end == next && last.state_checksum != Some(self.replica.state_checksum(group)?) {
+            return Err(Error::damaged(shown, format!("it has another state at {}, as after a rollback", last.id)));
+        }
+        Ok(end >= next)
     }
 
     /// Whether the chunk that the replica has last read, or that its base follows, is no longer in the chain.

@@ -292,6 +292,10 @@ impl Replica for Standby {
         self.states()?.applied(group)
     }
 
+    fn state_checksum(&mut self, group: u32) -> Result<u64, Error> {
+        self.states()?.get(group)?.read(ticketrail_core::state_checksum).map_err(failed)
+    }
+
     fn apply(&mut self, group: u32, entries: &[Entry], until: Until) -> Result<Option<u64>, Error> {
         self.states()?.apply(group, entries, until)
     }

@@ -134,6 +134,10 @@ impl Replica for Replayed {
         Ok(self.states.of(group).applied().last.map(|id| EntryId::new(id.leader.term, id.leader.node, id.index)))
     }
 
+    fn state_checksum(&mut self, group: u32) -> Result<u64, Error> {
+        self.states.of(group).read(ticketrail_core::state_checksum).map_err(damaged)
+    }
+
     fn apply(&mut self, group: u32, entries: &[Entry], until: Until) -> Result<Option<u64>, Error> {
         let records: Vec<_> = entries.iter().map(record).collect();
         let applied = apply_archived(&self.states.of(group), &records, until.time_ms().map(Timestamp));

@@ -6,7 +6,7 @@ use futures::TryStreamExt as _;
 use sha2::{Digest as _, Sha256};
 
 use super::{Cursor, Progress, Replay, Replica, Until};
-use crate::base::Link;
+use crate::base::{BaseGroup, Link};
 use crate::chunk::index_after;
 use crate::manifest::{STATE, SavedFile};
 use crate::{Archive, Base, Catalog, Error, Patience, Store, backup, text};
@@ -33,8 +33,11 @@ impl Catalog {
     }
 }
 
-fn cursor_after(link: &Link) -> Cursor {
-    Cursor { next: link.number + 1, previous: link.sha256.clone(), until_ms: link.until_ms }
+/// Where a replay goes on from a base.
+fn cursor_after(group: &BaseGroup) -> Cursor {
+    let first = Cursor { verified_before: Some(index_after(Some(group.last))), ..Cursor::default() };
+    let Some(link) = &group.after else { return first };
+    Cursor { next: link.number + 1, previous: link.sha256.clone(), until_ms: link.until_ms, ..first }
 }
 
 /// Whether an error concerns one base, so that another is worth a try.
@@ -85,7 +88,7 @@ pub(super) async fn install(
     for file in &manifest.files {
         download(&store, file, replica, patience).await?;
     }
-    let cursors = base.groups.iter().filter_map(|group| Some((group.number, cursor_after(group.after.as_ref()?))));
+    let cursors = base.groups.iter().map(|group| (group.number, cursor_after(group)));
     let progress = Progress {
         cluster_id: archive.cluster_id().to_owned(),
         base: base.name.clone(),
@@ -139,18 +142,54 @@ impl<'a, R: Replica> Replay<'a, R> {
         self.damaged_bases.clear();
     }
 
-    /// Whether a base follows a chunk that the replica has not reached, or has entries that it lacks.
-    fn is_ahead(&mut self, base: &Base) -> Result<bool, Error> {
+    /// The bases that may be ahead, the oldest first: those after the replica's own, and those that were taken at once with it and
+    /// have a later time. From such a base, the replica's own is not ahead, so the two cannot replace each other forever.
+    fn candidates<'b>(&self, bases: &'b [Base]) -> Vec<&'b Base> {
+        let own = bases.iter().position(|base| base.name == self.progress.base);
+        let (older, newer) = bases.split_at(own.map_or(0, |at| at + 1));
+        let own_groups = older.last().map_or(&[][..], |own| &own.groups);
+        let number = |link: Option<&Link>| link.map(|link| link.number);
+        let is_concurrent =
+            |base: &Base| own_groups.iter().all(|own| number(base.link(own.number)) >= number(own.after.as_ref()));
+        older.iter().filter(|base| base.until_ms > self.progress.until_ms && is_concurrent(base)).chain(newer).collect()
+    }
+
+    /// Whether a base has entries that the replica lacks.
+    fn has_more(&mut self, base: &Base) -> Result<bool, Error> {
         for group in &base.groups {
-            let next = self.progress.next(group.number);
-            let has_more = group.last.index >= index_after(self.replica.applied(group.number)?);
-            if group.after.as_ref().is_some_and(|link| link.number >= next)
-                || has_more && base.until_ms >= self.progress.until_ms
-            {
+            if group.last.index >= index_after(self.replica.applied(group.number)?) {
                 return Ok(true);
             }
         }
         Ok(false)
+    }
+
+    /// Whether a base follows a chunk that the replica has not reached, or has entries that it lacks.
+    fn is_ahead(&mut self, base: &Base) -> Result<bool, Error> {
+        let is_unread = |group: &BaseGroup| {
+            group.after.as_ref().is_some_and(|link| link.number >= self.progress.next(group.number))
+        };
+        Ok(base.groups.iter().any(is_unread) || base.until_ms >= self.progress.until_ms && self.has_more(base)?)
+    }
+
+    /// Whether all chains are known to continue the replica's history.
+    async fn has_same_history(&mut self) -> Result<bool, Error> {
+        for group in self.replica.groups()? {
+            if !self.is_verified(group)? || self.has_lost_its_place(group).await.unwrap_or(true) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// A replica that has all entries of a base is complete until that base's time, which no chunk may have reached.
+    async fn adopt_times(&mut self, bases: &[Base]) -> Result<(), Error> {
+        for base in bases {
+            if base.until_ms > self.progress.until_ms && !self.has_more(base)? && self.has_same_history().await? {
+                (self.progress.until_ms, self.progress.base_until_ms) = (base.until_ms, base.until_ms);
+            }
+        }
+        Ok(())
     }
 
     /// Installs the newest whole base that is ahead of the replica, which keeps its state until then. `false`: there is no way
@@ -164,8 +203,8 @@ impl<'a, R: Replica> Replay<'a, R> {
         if self.relink(&bases).await? {
             return Ok(true);
         }
-        let (own, mut failed) = (self.progress.base.clone(), Vec::new());
-        for base in bases.iter().rev().take_while(|base| base.name != own) {
+        let mut failed = Vec::new();
+        for base in self.candidates(&bases).into_iter().rev() {
             if !self.is_ahead(base)? {
                 continue;
             }
@@ -190,7 +229,7 @@ impl<'a, R: Replica> Replay<'a, R> {
         {
             Some(error) if error.is_of_store() => Err(Error::Store(error.to_string())),
             Some(error) => Err(Error::Damaged(error.to_string())),
-            None => Ok(false),
+            None => self.adopt_times(&bases).await.map(|()| false),
         }
     }
 
@@ -211,7 +250,10 @@ impl<'a, R: Replica> Replay<'a, R> {
             self.progress.listed.insert(group, tip.number);
             let is_reached = |base: &&Base| base.groups.iter().all(|of| of.number != group || of.last.index < next);
             if let Some(base) = bases.iter().rfind(is_reached) {
-                let cursor = base.link(group).map(cursor_after).unwrap_or_default();
+                let empty = Cursor { verified_before: Some(0), ..Cursor::default() };
+                let cursor = base.groups.iter().find(|of| of.number == group).map_or(empty, cursor_after);
+                // The base's time holds for the replica only if they have the same history.
+                let cursor = Cursor { until_ms: 0, ..cursor };
                 self.progress.base_until_ms = self.progress.until_ms;
                 has_moved |= self.progress.cursors.insert(group, cursor.clone()) != Some(cursor);
             }

@@ -272,6 +272,10 @@ impl Replica for Model {
         Ok(self.states.get(&group).and_then(|state| state.last))
     }
 
+    fn state_checksum(&mut self, group: u32) -> Result<u64, Error> {
+        Ok(self.states[&group].digest)
+    }
+
     fn apply(&mut self, group: u32, entries: &[Entry], until: Until) -> Result<Option<u64>, Error> {
         assert!(entries.last().is_none_or(|last| last.state_checksum.is_some()), "a chunk ends at a checksum");
         for entry in entries {

@@ -312,6 +312,7 @@ async fn a_chain_that_has_lost_its_tail_is_damaged_until_an_archiver_writes_it_a
     world.standby(&mut following, &Watched::new(), pass_async(10 * SECOND)).await;
     assert_eq!(cause(world.promote_with(&mut replica, &options(false)).await), Cause::Archive);
     assert_eq!((replica.states(), following.states()), (world.cluster.states(), world.cluster.states()));
+    assert_eq!(replica.progress().map(|progress| progress.until_ms), world.catalog().await.until_ms());
     world.archive().store.below("log").remove().await.unwrap();
     says(&world.restore_to(&mut replica, Until::End, false).await.unwrap_err(), &["lost its newest chunks"]);
 }
