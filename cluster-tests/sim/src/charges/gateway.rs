@@ -24,8 +24,16 @@ struct State {
 pub(super) struct Charge {
     /// Whether it was made. The gateway makes each only once.
     pub(super) made: bool,
-    /// The receive count of the delivery whose ack was answered; 0: none was.
-    pub(super) acked: u32,
+    /// The delivery whose ack was answered.
+    pub(super) acked: Option<Attempt>,
+}
+
+/// One delivery of a charge. Later ones are greater, also after a redrive, which starts the receive count again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Attempt {
+    /// When the message came into its queue: seconds and nanoseconds.
+    pub(super) enqueued_at: (i64, i32),
+    pub(super) receive_count: u32,
 }
 
 impl Gateway {
@@ -39,10 +47,8 @@ impl Gateway {
     }
 
     /// Notes that the queue has answered an ack. Returns the delivery whose ack was answered before, if there is one.
-    pub(super) fn acked(&self, id: &str, receive_count: u32) -> Option<u32> {
-        let mut state = self.0.lock();
-        let before = std::mem::replace(&mut state.charges.entry(id.to_owned()).or_default().acked, receive_count);
-        (before != 0).then_some(before)
+    pub(super) fn acked(&self, id: &str, attempt: Attempt) -> Option<Attempt> {
+        self.0.lock().charges.entry(id.to_owned()).or_default().acked.replace(attempt)
     }
 
     /// What happened to a charge.

@@ -8,6 +8,7 @@ use ticketrail_proto::v1::queue_service_client::QueueServiceClient;
 use ticketrail_proto::v1::settle_result::Outcome;
 use ticketrail_proto::v1::settlement::Verdict;
 
+use super::gateway::Attempt;
 use super::{NAMESPACE, QUEUES, Shared};
 use crate::nodes::request_id;
 use crate::rng::Rng;
@@ -50,15 +51,12 @@ async fn receive(shared: &Shared, rng: &mut Rng, lease: Duration) -> Option<Vec<
 }
 
 async fn carry_out(shared: &Shared, rng: &mut Rng, delivery: v1::Delivery, lease: Duration) {
-    let body = delivery.message.unwrap_or_default().body;
-    let id = String::from_utf8_lossy(&body).into_owned();
-    let acked = shared.gateway.of(&id).acked;
-    // An answer that was long on its way can come after the ack of a later delivery.
-    if acked != 0 && delivery.receive_count > acked {
-        shared.wrong(format!(
-            "expected {id} never again after the ack of delivery {acked}, but got {}",
-            delivery.receive_count
-        ));
+    let message = delivery.message.unwrap_or_default();
+    let (id, time) = (String::from_utf8_lossy(&message.body).into_owned(), message.enqueued_at.unwrap_or_default());
+    let attempt = Attempt { enqueued_at: (time.seconds, time.nanos), receive_count: delivery.receive_count };
+    // A delivery that was long on its way, or waited in its batch, can come after the ack of a later one.
+    if let Some(acked) = shared.gateway.of(&id).acked.filter(|acked| attempt > *acked) {
+        shared.wrong(format!("expected {id} never again after the ack of {acked:?}, but got {attempt:?}"));
     }
     pass_async(rng.millis(0, 40)).await;
     let verdict = if shared.gateway.is_down() {
@@ -96,9 +94,8 @@ async fn carry_out(shared: &Shared, rng: &mut Rng, delivery: v1::Delivery, lease
     let results = settled.map(|settled| settled.results).unwrap_or_default();
     if is_ack
         && matches!(results.as_slice(), [v1::SettleResult { outcome: Some(Outcome::Acked(_)) }])
-        && let Some(before) = shared.gateway.acked(&id, delivery.receive_count)
+        && let Some(before) = shared.gateway.acked(&id, attempt)
     {
-        let now = delivery.receive_count;
-        shared.wrong(format!("expected one ack of {id}, but deliveries {before} and {now} have one"));
+        shared.wrong(format!("expected one ack of {id}, but {before:?} and {attempt:?} have one"));
     }
 }
