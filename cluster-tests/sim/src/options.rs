@@ -134,7 +134,7 @@ impl Options {
             second_group: seed % 10 == 4,
             // One seed in sixteen. None of `seeds/regressions.txt` is among them.
             races: seed % 16 == 12,
-            // Two seeds in seventeen. None of `seeds/` is among them.
+            // Two seeds in seventeen. Of `seeds/`, only one that was recorded with keys is among them.
             keys: matches!(seed % 17, 0 | 6),
             region: false,
             lease_ms: rng.between(1_000, 2_000),
@@ -236,15 +236,16 @@ mod tests {
         let seeds: Vec<u64> = lines.filter_map(|line| line.split(' ').next()?.parse().ok()).collect();
         assert!(seeds.iter().all(|seed| !Options::of(*seed).cursors), "{seeds:?}");
         let of_region: Vec<u64> = seeds.into_iter().filter(|seed| Options::of(*seed).region).collect();
-        assert_eq!(of_region, [167]);
+        assert_eq!(of_region, [167, 1155]);
     }
 
     #[test]
-    fn no_recorded_seed_gets_keys_or_migrations() {
+    fn no_seed_gets_keys_or_migrations_after_it_was_recorded() {
         let regressions = include_str!("../seeds/regressions.txt").lines().map(|line| line.split(' ').next());
         let planted = include_str!("../seeds/planted.txt").lines().map(|line| line.split(' ').nth(1));
         let seeds: Vec<u64> = regressions.chain(planted).filter_map(|word| word?.parse().ok()).collect();
-        assert!(seeds.len() > 40 && seeds.iter().all(|seed| !Options::of(*seed).keys), "{seeds:?}");
+        assert!(seeds.len() > 40, "{seeds:?}");
+        assert_eq!(seeds.iter().filter(|seed| Options::of(**seed).keys).collect::<Vec<_>>(), [&357]);
         assert!(seeds.iter().all(|seed| !Options::of(*seed).migrations), "{seeds:?}");
     }
 }
