@@ -351,8 +351,8 @@ impl Instance {
         }
     }
 
-    /// The saga with this number; `None`: it has been forgotten. So has one that has ended and whose definition is deleted, although its
-    /// record and its timers stay until its retention is over.
+    /// The saga with this number, or `None` if it has been forgotten. A finished saga whose definition is deleted counts as forgotten,
+    /// although its record and its timers stay until its retention is over.
     pub(crate) fn load(txn: &Txn<'_>, number: u64) -> Result<Option<Self>, Fault> {
         let Some(record) = txn.record::<SagaRecord>("a saga", &keys::saga(number))? else { return Ok(None) };
         if record.forget_ms != 0 && definitions::plan(txn, record.definition, record.version)?.is_none() {

@@ -36,9 +36,9 @@ struct Shared {
 /// What becomes of a call when its connection is cut.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// It is dropped, since nobody can get its answer.
+    /// The call is dropped, since its client can no longer get the answer.
     Answer,
-    /// It goes on, for example to release the leases of a stream.
+    /// The work continues, for example to release the leases of a stream.
     Beside,
 }
 
