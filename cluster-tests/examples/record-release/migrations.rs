@@ -1,9 +1,11 @@
-//! Requests that came with 0.4.0: migrations and search, the checks of marked sagas, held keys, and later steps first.
+//! Requests that came with 0.4.0: migrations and search, the checks of marked sagas, late events, held keys, and later steps first.
 //!
 //! They use the namespace of [`crate::orders`], which the second life only reads.
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
+use ticketrail_core::limits::{BATCH_BYTES, BODY_BYTES};
+use ticketrail_poll::{DEADLINE, poll};
 
 use crate::beyond_queues::DAYS;
 use crate::orders::{NAMESPACE, enqueue, key, work};
@@ -19,6 +21,7 @@ pub(crate) const CUSTOMER: &str = "c-1";
 pub(crate) fn finish(story: &mut Story) -> anyhow::Result<()> {
     migrate(story)?;
     check_marked_sagas(story)?;
+    publish_late(story)?;
     hold_keys(story)
 }
 
@@ -84,6 +87,38 @@ fn check_marked_sagas(story: &mut Story) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// The events of one saga overflow their entry. Two marked sagas hold theirs during a check, and one of these checks stays open.
+fn publish_late(story: &mut Story) -> anyhow::Result<()> {
+    story.must("CreateTopic", json!({"namespace": NAMESPACE, "topic": "news"}))?;
+    story.must("Subscribe", json!({"namespace": NAMESPACE, "topic": "news", "queue": "readers"}))?;
+    let large_events = BATCH_BYTES / BODY_BYTES + 1;
+    let steps = (0..large_events).map(|number| json!({"name": format!("page-{number}"), "publish": "news"}));
+    store(story, "paper", steps.collect(), &[])?;
+    story.must("StartSaga", json!({"saga": key("paper", "large"), "input": bytes(vec![b'x'; BODY_BYTES])}))?;
+
+    let steps = json!([
+        {"name": "print", "queue": "print", "undo": "unprint"},
+        {"name": "sell", "signal": true, "publish": "news"},
+        {"name": "close", "signal": true},
+    ]);
+    store(story, "leaflet", steps, &[])?;
+    for id in ["released", "held"] {
+        story.must("StartSaga", json!({"saga": key("leaflet", id), "headers": {"ticketrail-resent": "true"}}))?;
+        answer(story, "print", json!({"ack": {}}))?;
+        story.must("CompleteStep", json!({"saga": key("leaflet", id), "step": "sell", "output": bytes("sold")}))?;
+    }
+    answer(story, "unprint", json!({"ack": {}}))?;
+    lease(story, "unprint")?;
+
+    let (expected, mut enqueued) = ((large_events + 1).to_string(), Value::Null);
+    let arrived = poll(DEADLINE, || {
+        let mut shown = story.call("GetQueue", json!({"namespace": NAMESPACE, "queue": "readers"}))?;
+        enqueued = shown["queue"]["stats"]["enqueued"].take();
+        Ok((enqueued == expected).then_some(()))
+    });
+    arrived.with_context(|| format!("expected {expected} events, but got {enqueued}"))
 }
 
 /// A worker holds one key, another's work is overdue, a third is paused for a time, and one command sets two rules.
