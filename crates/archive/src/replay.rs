@@ -113,7 +113,8 @@ struct Cursor {
     /// The hash of the chunk before it.
     previous: String,
     until_ms: u64,
-    /// The replica's entries before this index are known to be those of the chain. `None`: version 0.3.0 did not keep it.
+    /// The replica's entries before this index are known to be those of the chain. `None`: the next chunk will tell, since the group
+    /// is new or version 0.3.0 has saved the cursor.
     verified_before: Option<u64>,
 }
 
@@ -243,9 +244,14 @@ impl<'a, R: Replica> Replay<'a, R> {
                 None => chain.read(number).await?,
             };
             let Some((chunk, hash)) = found else {
-                if lists_now && number == first && listed <= number && self.has_lost_its_place(group).await? {
+                let is_end = lists_now && number == first && listed <= number;
+                if is_end && self.has_lost_its_place(group).await? {
                     let reason = "it is missing or replaced, so the archive has lost its newest chunks";
                     return Err(Error::damaged(&chain.url(number - 1), reason));
+                }
+                if is_end && !self.is_verified(group)? {
+                    let reason = "it is missing, and the state has entries that no chunk confirms";
+                    return Err(Error::damaged(&chain.url(number), reason));
                 }
                 // A chain is begun before the first group's chain shows its group.
                 if number == 0 && self.replica.applied(group)?.is_none() {
@@ -254,7 +260,7 @@ impl<'a, R: Replica> Replay<'a, R> {
                 // An earlier listing does not show what lies behind a newer hole.
                 return if number < listed { Err(chain.missing(number)) } else { Ok(list && !lists_now) };
             };
-            let is_verified = self.is_verified(group)? || self.verify(&chain.url(number), &chunk)?;
+            let is_verified = self.verify(&chain.url(number), &chunk)?;
             if let Some(at_ms) = self.apply(&chain.url(number), &chunk, until)? {
                 if until == Until::Time(at_ms) {
                     self.go_on_to_purge(chunk, at_ms).await?;
@@ -285,9 +291,15 @@ impl<'a, R: Replica> Replay<'a, R> {
             .is_none_or(|index| index == next))
     }
 
-    /// Whether a chunk reaches the replica's last entry. If it ends there, this compares the checksums; otherwise applying it does.
-    fn verify(&mut self, shown: &str, chunk: &Chunk) -> Result<bool, Error> {
-        let (group, Some(last)) = (chunk.header.group, chunk.entries.last()) else { return Ok(false) };
+    /// Whether the replica is verified once it has applied the next chunk. If that ends at the replica's last entry, this compares
+    /// the checksums; if it goes further, applying it does.
+    fn verify(&mut self, shown: &str, Chunk { header, entries }: &Chunk) -> Result<bool, Error> {
+        let (group, first) = (header.group, entries.first().map_or(index_after(header.last), |first| first.id.index));
+        self.progress.cursors.entry(group).or_default().verified_before.get_or_insert(first);
+        if self.is_verified(group)? {
+            return Ok(true);
+        }
+        let Some(last) = entries.last() else { return Ok(false) };
         let (end, next) = (index_after(Some(last.id)), index_after(self.replica.applied(group)?));
         if end == next && last.state_checksum != Some(self.replica.state_checksum(group)?) {
             return Err(Error::damaged(shown, format!("it has another state at {}, as after a rollback", last.id)));

@@ -154,10 +154,11 @@ impl<'a, R: Replica> Replay<'a, R> {
         older.iter().filter(|base| base.until_ms > self.progress.until_ms && is_concurrent(base)).chain(newer).collect()
     }
 
-    /// Whether a base has entries that the replica lacks.
+    /// Whether a base has entries that the replica lacks, or as many and perhaps other ones.
     fn has_more(&mut self, base: &Base) -> Result<bool, Error> {
         for group in &base.groups {
-            if group.last.index >= index_after(self.replica.applied(group.number)?) {
+            let (end, next) = (index_after(Some(group.last)), index_after(self.replica.applied(group.number)?));
+            if end > next || end == next && !self.is_verified(group.number)? {
                 return Ok(true);
             }
         }
@@ -250,10 +251,10 @@ impl<'a, R: Replica> Replay<'a, R> {
             self.progress.listed.insert(group, tip.number);
             let is_reached = |base: &&Base| base.groups.iter().all(|of| of.number != group || of.last.index < next);
             if let Some(base) = bases.iter().rfind(is_reached) {
-                let empty = Cursor { verified_before: Some(0), ..Cursor::default() };
-                let cursor = base.groups.iter().find(|of| of.number == group).map_or(empty, cursor_after);
-                // The base's time holds for the replica only if they have the same history.
-                let cursor = Cursor { until_ms: 0, ..cursor };
+                let after = base.groups.iter().find(|of| of.number == group).map(cursor_after).unwrap_or_default();
+                // A base from after the replica's time may follow a rollback, so it confirms no entry.
+                let confirmed = after.verified_before.filter(|_| base.until_ms <= self.progress.until_ms);
+                let cursor = Cursor { until_ms: 0, verified_before: Some(confirmed.unwrap_or(0)), ..after };
                 self.progress.base_until_ms = self.progress.until_ms;
                 has_moved |= self.progress.cursors.insert(group, cursor.clone()) != Some(cursor);
             }

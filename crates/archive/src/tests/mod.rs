@@ -7,6 +7,7 @@ mod promoting;
 mod reading;
 mod repairing;
 mod restoring;
+mod rolling_back;
 
 use std::convert::Infallible;
 use std::sync::Arc;

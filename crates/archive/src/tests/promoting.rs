@@ -4,10 +4,9 @@ use super::*;
 use crate::archiver::Archiver;
 use crate::promotion::{self, promote};
 use crate::replay::Replica as _;
-use crate::standby;
 
 impl World {
-    async fn promote(&self, replica: &mut Model, standby_id: &str, force: bool) -> Result<u64, Error> {
+    pub(super) async fn promote(&self, replica: &mut Model, standby_id: &str, force: bool) -> Result<u64, Error> {
         let options = promotion::Options::new(standby_id.into(), self.cluster.now_ms(), 20 * SECOND, force);
         Ok(promote(&self.archive(), replica, &options, |_| Ok(()), &Watched::new().monitor).await?.until_ms)
     }
@@ -59,38 +58,6 @@ async fn a_standby_that_has_all_entries_of_a_base_ends_at_its_time_without_insta
     assert!(catalog.chains()[0].until_ms < archived_ms, "only a base has that time");
     assert_eq!(world.promote(&mut replica, "a", false).await.unwrap(), archived_ms);
     assert_eq!(replica.progress().unwrap().base, catalog.bases()[0].name);
-}
-
-/// The new history ends before the standby's last index, at it, or after it. The standby has saved its progress, or was killed.
-#[tokio::test(start_paused = true)]
-async fn the_archive_of_a_cluster_that_was_rolled_back_gives_a_standby_no_later_time() {
-    let flags = [(false, false), (false, true), (true, false), (true, true)];
-    for (seconds, (is_saved, is_wiped)) in [3, 4, 6].into_iter().flat_map(|seconds| flags.map(|flags| (seconds, flags)))
-    {
-        let (world, mut replica, watched) = (World::new(), Model::default(), Watched::new());
-        world.archived(world.work(1)).await;
-        let (tip, entries) = (world.tip().await, world.cluster.facts().logs[&1].len());
-        let story = world.archived(world.work(4));
-        if is_saved {
-            standby::run_until(&world.store, None, &mut replica, &watched.monitor, story).await.unwrap();
-        } else {
-            world.standby(&mut replica, &watched, story).await;
-        }
-        let (states, rolled_back_ms) = (replica.states(), world.cluster.now_ms());
-
-        world.cluster.facts().logs.get_mut(&1).unwrap().truncate(entries);
-        for number in tip + 1..=world.tip().await {
-            world.objects.delete(&World::chunk(number)).await.unwrap();
-        }
-        if is_wiped {
-            world.archive().store.remove().await.unwrap();
-        }
-        world.archived(world.work(seconds)).await;
-        let until_ms = world.promote(&mut replica, "a", true).await.unwrap();
-        let case = format!("{seconds} s, saved: {is_saved}, wiped: {is_wiped}");
-        assert_eq!(replica.states(), states, "{case}");
-        assert!(until_ms <= rolled_back_ms, "{case}: {until_ms} is after {rolled_back_ms}");
-    }
 }
 
 #[tokio::test(start_paused = true)]
