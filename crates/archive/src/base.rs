@@ -79,6 +79,10 @@ impl Base {
         self.groups.iter().find(|found| found.number == group)?.after.as_ref()
     }
 
+    pub(crate) fn last(&self, group: u32) -> Option<EntryId> {
+        self.groups.iter().find(|found| found.number == group).map(|found| found.last)
+    }
+
     pub(crate) fn encode(&self) -> String {
         pretty(&Sealed { format: FORMAT, sha256: checksum(self), base: self.clone() })
     }

@@ -244,8 +244,8 @@ impl<'a, R: Replica> Replay<'a, R> {
                 None => chain.read(number).await?,
             };
             let Some((chunk, hash)) = found else {
-                let is_end = lists_now && number == first && listed <= number;
-                if is_end && self.has_lost_its_place(group).await? {
+                let is_end = lists_now && listed <= number;
+                if is_end && number == first && self.has_lost_its_place(group).await? {
                     let reason = "it is missing or replaced, so the archive has lost its newest chunks";
                     return Err(Error::damaged(&chain.url(number - 1), reason));
                 }
@@ -296,15 +296,12 @@ impl<'a, R: Replica> Replay<'a, R> {
     fn verify(&mut self, shown: &str, Chunk { header, entries }: &Chunk) -> Result<bool, Error> {
         let (group, first) = (header.group, entries.first().map_or(index_after(header.last), |first| first.id.index));
         self.progress.cursors.entry(group).or_default().verified_before.get_or_insert(first);
-        if self.is_verified(group)? {
-            return Ok(true);
-        }
-        let Some(last) = entries.last() else { return Ok(false) };
+        let Some(last) = entries.last() else { return self.is_verified(group) };
         let (end, next) = (index_after(Some(last.id)), index_after(self.replica.applied(group)?));
         if end == next && last.state_checksum != Some(self.replica.state_checksum(group)?) {
             return Err(Error::damaged(shown, format!("it has another state at {}, as after a rollback", last.id)));
         }
-        Ok(end >= next)
+        Ok(end >= next || self.is_verified(group)?)
     }
 
     /// Whether the chunk that the replica has last read, or that its base follows, is no longer in the chain.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{Archiver, IDLE, Seen};
 use crate::chain::Tip;
-use crate::chunk::{Chunk, Header, index_after};
+use crate::chunk::{Chunk, EntryId, Header, index_after};
 use crate::source::{Page, Source};
 use crate::{Error, text};
 
@@ -42,16 +42,25 @@ fn check_history(header: &Header, page: &Page) -> Result<(), Error> {
     let found = match page.previous {
         Some(found) if found != last => format!("it has {found}"),
         Some(_) if has_other_data => "that entry has another content there".to_owned(),
-        None if page.confirmed_ms.is_some() && index_after(page.applied) <= last.index => {
-            "its log ends earlier".to_owned()
-        }
-        Some(_) | None => return Ok(()),
+        Some(_) => return Ok(()),
+        None => return check_length(header.group, last, page),
     };
-    Err(Error::Diverged(format!(
-        "expected Raft group {} to have {last}, as in the archive, but {found}: the cluster's disks were rolled back. The archive \
-         keeps the earlier history; archive this one to a new URL",
-        header.group
-    )))
+    Err(diverged(header.group, last, &found))
+}
+
+/// Fails if `page` shows that the log ends before `last`, which was archived before the page was read.
+fn check_length(group: u32, last: EntryId, page: &Page) -> Result<(), Error> {
+    if page.confirmed_ms.is_some() && index_after(page.applied) <= last.index {
+        return Err(diverged(group, last, "its log ends earlier"));
+    }
+    Ok(())
+}
+
+fn diverged(group: u32, last: EntryId, found: &str) -> Error {
+    Error::Diverged(format!(
+        "expected Raft group {group} to have {last}, as in the archive, but {found}: the cluster's disks were rolled back. The \
+         archive keeps the earlier history; archive this one to a new URL"
+    ))
 }
 
 impl<S: Source> Archiver<'_, S> {
@@ -196,10 +205,13 @@ impl<S: Source> Archiver<'_, S> {
 
     /// Reads from a node that is current.
     pub(super) async fn read(&self, group: u32, from: u64) -> Result<Page, Error> {
+        // A base may end after its chain.
+        let base_end = self.catalog.lock().bases().last().and_then(|base| base.last(group));
         let page = self.source.read(group, from).await?;
         if page.cluster_id != self.archive.cluster_id() {
             return Err(Error::OtherCluster(page.cluster_id));
         }
+        base_end.map_or(Ok(()), |last| check_length(group, last, &page))?;
         if let Some(time_ms) = page.confirmed_ms {
             *self.seen.lock() = Seen {
                 time_ms,

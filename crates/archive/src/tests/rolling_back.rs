@@ -1,8 +1,9 @@
 //! After a rollback of the cluster's disks, other entries have the indexes of those that a standby has.
 
 use super::*;
+use crate::archiver::Archiver;
 use crate::replay::{Progress, Replica as _};
-use crate::standby;
+use crate::{promotion, standby};
 
 /// How a standby has ended before the rollback.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -62,9 +63,11 @@ async fn roll_back(ending: Ending, fate: Fate, seconds: u32) {
     }
 
     let case = format!("{ending:?}, {fate:?}, {seconds} s");
-    let Err(refusal) = world.promote(&mut replica, "a", false).await else {
-        return assert_eq!(replica.states(), world.cluster.states(), "{case}");
-    };
+    let mut options = promotion::Options::new("a".into(), 0, SECOND, false);
+    // Without the watch, it reads the archive only once.
+    options.ignore_running = true;
+    let promoted = promotion::promote(&world.archive(), &mut replica, &options, |_| Ok(()), &watched.monitor).await;
+    let Err(refusal) = promoted else { return assert_eq!(replica.states(), world.cluster.states(), "{case}") };
     assert!(matches!(refusal, Error::Damaged(_)), "{case}: {refusal}");
     let until_ms = world.promote(&mut replica, "a", true).await.unwrap();
     assert_eq!(replica.states(), old_states, "{case}");
@@ -93,4 +96,24 @@ async fn without_a_rollback_a_standby_follows_an_idle_cluster_into_a_new_archive
     world.archived(pass_async(30 * SECOND)).await;
     let until_ms = world.promote(&mut replica, "a", false).await.unwrap();
     assert_eq!((replica.states(), Some(until_ms)), (world.cluster.states(), world.catalog().await.until_ms()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_of_entries_that_only_a_base_has_stops_the_archiver() {
+    let world = World::new();
+    world.archived(world.work(1)).await;
+    let entries = world.cluster.facts().logs[&1].len();
+    world.cluster.facts().skipped += DAY;
+    let archiver = Archiver::begin(&world.store, &world.cluster, OPTIONS, &world.archiver.monitor).await.unwrap();
+    archiver.copy(1, &mut None).await.unwrap();
+    world.work(2).await;
+    archiver.take_base_if_due().await.unwrap();
+    let restored = world.restore(None).await.unwrap();
+    assert_eq!(restored.0, world.cluster.states());
+
+    world.cluster.facts().logs.get_mut(&1).unwrap().truncate(entries);
+    world.work(1).await;
+    let ended = tokio::time::timeout(10 * SECOND, Box::pin(world.run_archiver())).await.unwrap();
+    says(&ended.unwrap_err(), &["its log ends earlier", "new URL"]);
+    assert_eq!(world.restore(None).await.unwrap(), restored);
 }
