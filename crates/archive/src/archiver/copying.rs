@@ -211,7 +211,12 @@ impl<S: Source> Archiver<'_, S> {
         if page.cluster_id != self.archive.cluster_id() {
             return Err(Error::OtherCluster(page.cluster_id));
         }
-        base_end.map_or(Ok(()), |last| check_length(group, last, &page))?;
+        if let Some(last) = base_end {
+            check_length(group, last, &page)?;
+            if let Some(other) = page.entries.iter().find(|entry| entry.id.index == last.index && entry.id != last) {
+                return Err(diverged(group, last, &format!("it has {}", other.id)));
+            }
+        }
         if let Some(time_ms) = page.confirmed_ms {
             *self.seen.lock() = Seen {
                 time_ms,

@@ -112,8 +112,11 @@ async fn a_rollback_of_entries_that_only_a_base_has_stops_the_archiver() {
     assert_eq!(restored.0, world.cluster.states());
 
     world.cluster.facts().logs.get_mut(&1).unwrap().truncate(entries);
-    world.work(1).await;
-    let ended = tokio::time::timeout(10 * SECOND, Box::pin(world.run_archiver())).await.unwrap();
-    says(&ended.unwrap_err(), &["its log ends earlier", "new URL"]);
-    assert_eq!(world.restore(None).await.unwrap(), restored);
+    world.cluster.facts().term += 1;
+    for (seconds, found) in [(1, "its log ends earlier"), (2, "of term 2")] {
+        world.work(seconds).await;
+        let ended = tokio::time::timeout(10 * SECOND, Box::pin(world.run_archiver())).await.unwrap();
+        says(&ended.unwrap_err(), &[found, "new URL"]);
+        assert_eq!(world.restore(None).await.unwrap(), restored);
+    }
 }
