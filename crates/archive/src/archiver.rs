@@ -1,17 +1,20 @@
 //! The archiver: an ordinary client that copies the log and takes bases. It keeps nothing but what is in the store.
 //!
 //! - `copying`: the next chunk of a chain; `bases`: when a base is due, and taking it; `pruning`: what is no longer needed;
-//! - `checking`: whether all that can be restored; `stopping`: the last entries; `successors`: a new cluster at the address.
+//! - `history`: whether the cluster was rolled back; `checking`: whether all that can be restored;
+//! - `stopping`: the last entries; `successors`: a new cluster at the address.
 
 mod bases;
 mod checking;
 mod copying;
+mod history;
 mod pruning;
 mod stopping;
 mod successors;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
+use std::pin::Pin;
 use std::time::Duration;
 
 use futures::future::LocalBoxFuture;
@@ -20,7 +23,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use parking_lot::Mutex;
 use ticketrail_client::Client;
 use tokio::sync::watch;
-use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
+use tokio::time::{Interval, MissedTickBehavior, Sleep, interval, sleep};
 
 #[cfg(test)]
 pub(crate) use self::pruning::Pruned;
@@ -78,6 +81,10 @@ pub(crate) struct Archiver<'a, S> {
     may_compress: bool,
     /// The Raft groups that have a chunk which the store has not confirmed.
     uploading: Mutex<BTreeSet<u32>>,
+    /// The last base whose files it has uploaded. The store may complete it at any time, even after an error.
+    uploaded_base: Mutex<Option<Base>>,
+    /// For each Raft group, a timer that expires if it is not read again in time.
+    contacts: Mutex<BTreeMap<u32, Pin<Box<Sleep>>>>,
     is_stopping: watch::Sender<bool>,
 }
 
@@ -192,7 +199,7 @@ async fn archive_each_cluster<T>(
 }
 
 fn kind(error: &Error) -> &'static str {
-    if matches!(error, Error::Cluster(_) | Error::OtherCluster(_)) { "cluster" } else { "store" }
+    if matches!(error, Error::Cluster(_) | Error::OtherCluster(_) | Error::Diverged(_)) { "cluster" } else { "store" }
 }
 
 /// Ticks at once, and then after each `period` at the earliest.
@@ -250,6 +257,8 @@ impl<'a, S: Source> Archiver<'a, S> {
             seen: Mutex::new(Seen { is_sealed: page.is_sealed, ..Seen::default() }),
             may_compress: true,
             uploading: Mutex::default(),
+            uploaded_base: Mutex::default(),
+            contacts: Mutex::default(),
             is_stopping: watch::Sender::new(false),
         };
         archiver.open_chain(1).await?;

@@ -1,14 +1,16 @@
 //! A base: a backup in the archive, and where each chain goes on from it.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
-use crate::chunk::EntryId;
+use crate::chunk::{EntryId, index_after};
 use crate::manifest::{check_seal, checksum, from_json, pretty};
 use crate::{Error, text};
 
 /// The object that completes a base. It is written after the backup's manifest.
 pub(crate) const NAME: &str = "BASE.json";
-/// The newest format that this program knows. A new field needs a new format: the checksum covers all fields.
+/// The newest format that this program knows. A new field of [`Base`] needs a new format: the checksum covers all its fields.
 const FORMAT: u32 = 1;
 
 /// A complete base.
@@ -28,6 +30,9 @@ pub struct Base {
     /// The cluster's entry format then.
     pub entry_format: u32,
     pub(crate) groups: Vec<BaseGroup>,
+    /// The CRC-32 of each Raft group's last entry, where it is known. After a rollback, another entry can have the same id.
+    #[serde(skip)]
+    pub(crate) last_crc32: BTreeMap<u32, u32>,
 }
 
 /// One Raft group in a base.
@@ -61,6 +66,15 @@ struct Sealed {
     /// The SHA-256 of `base` as JSON without spaces.
     sha256: String,
     base: Base,
+    /// Outside `base`, since version 0.3.0 would take an unknown field there for damage.
+    last_entries: Option<LastEntries>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct LastEntries {
+    /// The SHA-256 of `crc32` as JSON without spaces.
+    sha256: String,
+    crc32: BTreeMap<u32, u32>,
 }
 
 /// What the name of a base begins with. Names sort by this time.
@@ -75,22 +89,32 @@ pub(crate) fn is_before(name: &str, stamp: &str) -> bool {
 }
 
 impl Base {
-    pub(crate) fn link(&self, group: u32) -> Option<&Link> {
-        self.groups.iter().find(|found| found.number == group)?.after.as_ref()
+    pub(crate) fn group(&self, number: u32) -> Option<&BaseGroup> {
+        self.groups.iter().find(|group| group.number == number)
     }
 
-    pub(crate) fn last(&self, group: u32) -> Option<EntryId> {
-        self.groups.iter().find(|found| found.number == group).map(|found| found.last)
+    pub(crate) fn link(&self, group: u32) -> Option<&Link> {
+        self.group(group)?.after.as_ref()
+    }
+
+    /// The index of the first entry of a Raft group that it lacks.
+    pub(crate) fn end(&self, group: u32) -> u64 {
+        index_after(self.group(group).map(|group| group.last))
     }
 
     pub(crate) fn encode(&self) -> String {
-        pretty(&Sealed { format: FORMAT, sha256: checksum(self), base: self.clone() })
+        let last_entries = Some(LastEntries { sha256: checksum(&self.last_crc32), crc32: self.last_crc32.clone() });
+        pretty(&Sealed { format: FORMAT, sha256: checksum(self), base: self.clone(), last_entries })
     }
 
     /// Reads the object of the base `name`, which people know as `shown`.
     pub(crate) fn decode(name: &str, shown: &str, bytes: &[u8]) -> Result<Self, Error> {
-        let Sealed { sha256, base, .. } = from_json(shown, bytes, FORMAT)?;
+        let Sealed { sha256, mut base, last_entries, .. } = from_json(shown, bytes, FORMAT)?;
         check_seal(shown, &base, &sha256)?;
+        if let Some(LastEntries { sha256, crc32 }) = last_entries {
+            check_seal(shown, &crc32, &sha256)?;
+            base.last_crc32 = crc32;
+        }
         if base.name != name {
             return Err(Error::damaged(shown, format!("it belongs to the base {:?}", base.name)));
         }

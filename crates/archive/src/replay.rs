@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::end::{Cause, End, Until};
 use crate::chunk::{Chunk, Entry, EntryId, index_after};
-use crate::{Archive, Base, Error, Monitor, Patience, Position, text};
+use crate::{Archive, Base, Error, Monitor, Patience, Position, base, text};
 
 /// The most chunks of one chain in a pass. Then the other chains have their turn.
 const PASS: u64 = 256;
@@ -249,7 +249,7 @@ impl<'a, R: Replica> Replay<'a, R> {
                     let reason = "it is missing or replaced, so the archive has lost its newest chunks";
                     return Err(Error::damaged(&chain.url(number - 1), reason));
                 }
-                if is_end && !self.is_verified(group)? {
+                if is_end && !self.is_verified(group)? && !self.verify_by_own_base(group).await? {
                     let reason = "it is missing, and the state has entries that no chunk confirms";
                     return Err(Error::damaged(&chain.url(number), reason));
                 }
@@ -260,7 +260,9 @@ impl<'a, R: Replica> Replay<'a, R> {
                 // An earlier listing does not show what lies behind a newer hole.
                 return if number < listed { Err(chain.missing(number)) } else { Ok(list && !lists_now) };
             };
-            let is_verified = self.verify(&chain.url(number), &chunk)?;
+            let first_index = chunk.entries.first().map_or(index_after(chunk.header.last), |first| first.id.index);
+            self.progress.cursors.entry(group).or_default().verified_before.get_or_insert(first_index);
+            let is_verified = self.is_verified_after(&chain.url(number), &chunk)?;
             if let Some(at_ms) = self.apply(&chain.url(number), &chunk, until)? {
                 if until == Until::Time(at_ms) {
                     self.go_on_to_purge(chunk, at_ms).await?;
@@ -291,11 +293,22 @@ impl<'a, R: Replica> Replay<'a, R> {
             .is_none_or(|index| index == next))
     }
 
+    /// A state that has not moved since its base was installed needs no chunk. Version 0.3.0 did not note that in the cursor.
+    async fn verify_by_own_base(&mut self, group: u32) -> Result<bool, Error> {
+        let name = &self.progress.base;
+        let (store, applied) = (self.archive.bases().below(name), self.replica.applied(group)?);
+        let Some(bytes) = store.get(base::NAME).await? else { return Ok(false) };
+        if Base::decode(name, &store.url(base::NAME), &bytes)?.end(group) != index_after(applied) {
+            return Ok(false);
+        }
+        self.progress.cursors.entry(group).or_default().verified_before = Some(index_after(applied));
+        Ok(true)
+    }
+
     /// Whether the replica is verified once it has applied the next chunk. If that ends at the replica's last entry, this compares
     /// the checksums; if it goes further, applying it does.
-    fn verify(&mut self, shown: &str, Chunk { header, entries }: &Chunk) -> Result<bool, Error> {
-        let (group, first) = (header.group, entries.first().map_or(index_after(header.last), |first| first.id.index));
-        self.progress.cursors.entry(group).or_default().verified_before.get_or_insert(first);
+    fn is_verified_after(&mut self, shown: &str, Chunk { header, entries }: &Chunk) -> Result<bool, Error> {
+        let group = header.group;
         let Some(last) = entries.last() else { return self.is_verified(group) };
         let (end, next) = (index_after(Some(last.id)), index_after(self.replica.applied(group)?));
         if end == next && last.state_checksum != Some(self.replica.state_checksum(group)?) {

@@ -118,6 +118,7 @@ impl<S: Source> Archiver<'_, S> {
                 return Err(error);
             }
         };
+        *self.uploaded_base.lock() = Some(base.clone());
         store.patient().claim(base::NAME, base.encode().into()).await?;
         self.monitor.log(&format!("took the base {} of {} bytes: {reason}", base.name, base.bytes));
         self.reread_bases().await.map(|()| base)
@@ -142,11 +143,16 @@ impl<S: Source> Archiver<'_, S> {
             until_ms: tip.header.until_ms,
         };
         let groups = incoming.groups.iter();
-        let groups =
+        let groups: Vec<_> =
             groups.map(|&(number, last, _)| BaseGroup { number, last, after: tips.get(&number).map(link) }).collect();
         let count = |bytes, _| self.monitor.update(|health| health.uploaded_bytes += bytes);
-        let bytes = backup::upload(store, incoming, count).await?.bytes();
-        Ok(Base { name, time_ms, until_ms, bytes, version, entry_format, groups })
+        // At once, since a backup that nobody reads could hold up the other answers on its connection.
+        let (manifest, (), last_crc32) = futures::try_join!(
+            backup::upload(store, incoming, count),
+            self.check_ends(&tips),
+            self.last_crc32(&groups).map(Ok)
+        )?;
+        Ok(Base { name, time_ms, until_ms, bytes: manifest.bytes(), version, entry_format, groups, last_crc32 })
     }
 }
 
@@ -163,8 +169,9 @@ mod tests {
             catalog.set_tip(1, Tip::whole(header, String::new()));
             let after = Some(Link { number: 0, sha256: String::new(), chain_bytes: 5, until_ms: 1 });
             let (name, version, groups) = (String::new(), String::new(), vec![BaseGroup { number: 1, last, after }]);
+            let last_crc32 = [].into();
             catalog.bases.complete =
-                vec![Base { name, time_ms: 1, until_ms: 1, bytes, version, entry_format: 0, groups }];
+                vec![Base { name, time_ms: 1, until_ms: 1, bytes, version, entry_format: 0, groups, last_crc32 }];
             due(&catalog, &Seen { time_ms: 2, ..Seen::default() }).is_some()
         };
         assert_eq!(

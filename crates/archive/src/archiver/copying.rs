@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 
+use super::history::check_history;
 use super::{Archiver, IDLE, Seen};
 use crate::chain::Tip;
-use crate::chunk::{Chunk, EntryId, Header, index_after};
+use crate::chunk::{Chunk, Header, index_after};
 use crate::source::{Page, Source};
 use crate::{Error, text};
 
@@ -33,34 +34,6 @@ fn header_after(tip: &Tip) -> Header {
         earlier_gap: tip.header.newest_gap(),
         ..tip.header.clone()
     }
-}
-
-/// Fails unless the node that gave `page` has the entry at which `header` ends, as far as that can be told.
-fn check_history(header: &Header, page: &Page) -> Result<(), Error> {
-    let Some(last) = header.last else { return Ok(()) };
-    let has_other_data = page.previous_crc32.zip(header.last_crc32).is_some_and(|(one, other)| one != other);
-    let found = match page.previous {
-        Some(found) if found != last => format!("it has {found}"),
-        Some(_) if has_other_data => "that entry has another content there".to_owned(),
-        Some(_) => return Ok(()),
-        None => return check_length(header.group, last, page),
-    };
-    Err(diverged(header.group, last, &found))
-}
-
-/// Fails if `page` shows that the log ends before `last`, which was archived before the page was read.
-fn check_length(group: u32, last: EntryId, page: &Page) -> Result<(), Error> {
-    if page.confirmed_ms.is_some() && index_after(page.applied) <= last.index {
-        return Err(diverged(group, last, "its log ends earlier"));
-    }
-    Ok(())
-}
-
-fn diverged(group: u32, last: EntryId, found: &str) -> Error {
-    Error::Diverged(format!(
-        "expected Raft group {group} to have {last}, as in the archive, but {found}: the cluster's disks were rolled back. The \
-         archive keeps the earlier history; archive this one to a new URL"
-    ))
 }
 
 impl<S: Source> Archiver<'_, S> {
@@ -132,13 +105,32 @@ impl<S: Source> Archiver<'_, S> {
 
     /// `None`: there is nothing to write now.
     async fn next_chunk(&self, group: u32) -> Result<Option<Unsent>, Error> {
-        let tip = self.open_chain(group).await?;
-        if tip.damage.is_some() || !tip.has_begun() {
-            return self.gap(group, &tip).await;
+        let mut tip = self.open_chain(group).await?;
+        if let Some(end) = self.end_of_base(group).filter(|end| end.last == tip.header.last) {
+            // A gap does not know the content of its last entry.
+            tip.header.last_crc32 = tip.header.last_crc32.or(end.last_crc32);
         }
-        let mut chunk = Chunk { header: header_after(&tip), entries: Vec::new() };
+        let mut next = self.read_chunk(group, &tip).await?;
+        self.note_contact(group).await;
+        if let Some((chunk, _)) = &next
+            && let Some(end) =
+                self.end_of_base(group).filter(|end| index_after(end.last) > index_after(tip.header.last))
+            && !self.leads_to(chunk, &end).await?
+            && !chunk.header.is_gap
+        {
+            next = self.gap(group, &tip).await?;
+        }
+        Ok(next.map(|(chunk, has_more)| self.unsent(chunk, has_more)))
+    }
+
+    /// The chunk after `tip`, and whether more entries are waiting.
+    async fn read_chunk(&self, group: u32, tip: &Tip) -> Result<Option<(Chunk, bool)>, Error> {
+        if tip.damage.is_some() || !tip.has_begun() {
+            return self.gap(group, tip).await;
+        }
+        let mut chunk = Chunk { header: header_after(tip), entries: Vec::new() };
         loop {
-            let Some(page) = self.page(&chunk.header).await? else { return self.gap(group, &tip).await };
+            let Some(page) = self.page(&chunk.header).await? else { return self.gap(group, tip).await };
             let header = &mut chunk.header;
             if let Some(last) = page.entries.last() {
                 (header.last, header.last_crc32) = (Some(last.id), Some(crc32fast::hash(&last.data)));
@@ -149,23 +141,23 @@ impl<S: Source> Archiver<'_, S> {
             let bytes = header.chain_bytes - tip.header.chain_bytes;
             let Some(last) = chunk.entries.last() else {
                 let is_due =
-                    header.until_ms >= tip.header.until_ms + text::millis(IDLE) || self.catalog.lock().is_doubted(&tip);
-                return Ok(is_due.then(|| self.unsent(chunk, false)));
+                    header.until_ms >= tip.header.until_ms + text::millis(IDLE) || self.catalog.lock().is_doubted(tip);
+                return Ok(is_due.then_some((chunk, false)));
             };
             match (last.state_checksum, page.has_more) {
                 (Some(_), has_more) if !has_more || bytes >= FULL_BYTES => {
-                    return Ok(Some(self.unsent(chunk, has_more)));
+                    return Ok(Some((chunk, has_more)));
                 }
                 // The last page came from another node, which is behind.
                 (None, false) => return Ok(None),
-                (None, true) if bytes >= UNCHECKED_BYTES => return self.gap(group, &tip).await,
+                (None, true) if bytes >= UNCHECKED_BYTES => return self.gap(group, tip).await,
                 (Some(_) | None, _) => {}
             }
         }
     }
 
     /// A gap from `tip` to where the cluster is now. `None`: another archiver has gone on.
-    async fn gap(&self, group: u32, tip: &Tip) -> Result<Option<Unsent>, Error> {
+    async fn gap(&self, group: u32, tip: &Tip) -> Result<Option<(Chunk, bool)>, Error> {
         let chain = self.archive.chain(group);
         if let Some(number) = chain.last_number(Some(tip.number)).await? {
             self.set_tip(group, self.archive.tip_at(group, number).await?);
@@ -178,7 +170,7 @@ impl<S: Source> Archiver<'_, S> {
         }
         let header =
             Header { is_gap: true, last: page.applied, last_crc32: None, version: page.version, ..header_after(tip) };
-        Ok(page.applied.map(|_| self.unsent(Chunk { header, entries: Vec::new() }, true)))
+        Ok(page.applied.map(|_| (Chunk { header, entries: Vec::new() }, true)))
     }
 
     /// The entries after `header`. `None`: no node has them.
@@ -205,17 +197,9 @@ impl<S: Source> Archiver<'_, S> {
 
     /// Reads from a node that is current.
     pub(super) async fn read(&self, group: u32, from: u64) -> Result<Page, Error> {
-        // A base may end after its chain.
-        let base_end = self.catalog.lock().bases().last().and_then(|base| base.last(group));
         let page = self.source.read(group, from).await?;
         if page.cluster_id != self.archive.cluster_id() {
             return Err(Error::OtherCluster(page.cluster_id));
-        }
-        if let Some(last) = base_end {
-            check_length(group, last, &page)?;
-            if let Some(other) = page.entries.iter().find(|entry| entry.id.index == last.index && entry.id != last) {
-                return Err(diverged(group, last, &format!("it has {}", other.id)));
-            }
         }
         if let Some(time_ms) = page.confirmed_ms {
             *self.seen.lock() = Seen {

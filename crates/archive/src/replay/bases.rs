@@ -154,23 +154,56 @@ impl<'a, R: Replica> Replay<'a, R> {
         older.iter().filter(|base| base.until_ms > self.progress.until_ms && is_concurrent(base)).chain(newer).collect()
     }
 
-    /// Whether a base has entries that the replica lacks, or as many and perhaps other ones.
-    fn has_more(&mut self, base: &Base) -> Result<bool, Error> {
+    fn lacks_entries_of(&mut self, base: &Base) -> Result<bool, Error> {
         for group in &base.groups {
-            let (end, next) = (index_after(Some(group.last)), index_after(self.replica.applied(group.number)?));
-            if end > next || end == next && !self.is_verified(group.number)? {
+            if base.end(group.number) > index_after(self.replica.applied(group.number)?) {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// Whether a base follows a chunk that the replica has not reached, or has entries that it lacks.
+    /// Whether a base has as many entries of a Raft group, but perhaps other ones.
+    fn may_differ_from(&mut self, base: &Base) -> Result<bool, Error> {
+        for group in self.replica.groups()? {
+            if base.end(group) == index_after(self.replica.applied(group)?) && !self.is_verified(group)? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Whether a base follows a chunk that the replica has not reached, or may have entries that it lacks.
     fn is_ahead(&mut self, base: &Base) -> Result<bool, Error> {
         let is_unread = |group: &BaseGroup| {
             group.after.as_ref().is_some_and(|link| link.number >= self.progress.next(group.number))
         };
-        Ok(base.groups.iter().any(is_unread) || base.until_ms >= self.progress.until_ms && self.has_more(base)?)
+        if base.groups.iter().any(is_unread) {
+            return Ok(true);
+        }
+        Ok(base.until_ms >= self.progress.until_ms && (self.lacks_entries_of(base)? || self.may_differ_from(base)?))
+    }
+
+    /// Whether a base lacks entries of the replica that their chain does not have either. The replay reports that as damage.
+    async fn would_lose_entries(&mut self, base: &Base) -> Result<bool, Error> {
+        for group in self.replica.groups()? {
+            let next = index_after(self.replica.applied(group)?);
+            if base.end(group) >= next {
+                continue;
+            }
+            let has_lost_its_place = self.patience.retry(async || self.has_lost_its_place(group).await).await?;
+            if !has_lost_its_place && self.is_verified(group)? {
+                continue;
+            }
+            let after = base.link(group).map(|link| link.number);
+            let tip = self.patience.retry(async || self.archive.tip(group).await).await?;
+            if tip.is_none_or(|tip| {
+                index_after(tip.header.last) < next || has_lost_its_place && tip.header.newest_gap() > after
+            }) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Whether all chains are known to continue the replica's history.
@@ -186,7 +219,10 @@ impl<'a, R: Replica> Replay<'a, R> {
     /// A replica that has all entries of a base is complete until that base's time, which no chunk may have reached.
     async fn adopt_times(&mut self, bases: &[Base]) -> Result<(), Error> {
         for base in bases {
-            if base.until_ms > self.progress.until_ms && !self.has_more(base)? && self.has_same_history().await? {
+            if base.until_ms > self.progress.until_ms
+                && !self.lacks_entries_of(base)?
+                && self.has_same_history().await?
+            {
                 (self.progress.until_ms, self.progress.base_until_ms) = (base.until_ms, base.until_ms);
             }
         }
@@ -206,7 +242,7 @@ impl<'a, R: Replica> Replay<'a, R> {
         }
         let mut failed = Vec::new();
         for base in self.candidates(&bases).into_iter().rev() {
-            if !self.is_ahead(base)? {
+            if !self.is_ahead(base)? || self.would_lose_entries(base).await? {
                 continue;
             }
             if !self.damaged_bases.contains_key(&base.name) {
@@ -249,9 +285,8 @@ impl<'a, R: Replica> Replay<'a, R> {
                 continue;
             };
             self.progress.listed.insert(group, tip.number);
-            let is_reached = |base: &&Base| base.groups.iter().all(|of| of.number != group || of.last.index < next);
-            if let Some(base) = bases.iter().rfind(is_reached) {
-                let after = base.groups.iter().find(|of| of.number == group).map(cursor_after).unwrap_or_default();
+            if let Some(base) = bases.iter().rfind(|base| base.end(group) <= next) {
+                let after = base.group(group).map(cursor_after).unwrap_or_default();
                 // A base from after the replica's time may follow a rollback, so it confirms no entry.
                 let confirmed = after.verified_before.filter(|_| base.until_ms <= self.progress.until_ms);
                 let cursor = Cursor { until_ms: 0, verified_before: Some(confirmed.unwrap_or(0)), ..after };

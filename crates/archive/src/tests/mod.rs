@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use ticketrail_poll::pass_async;
 
 use self::cluster::{Cluster, ID, Model, States};
-use crate::archiver::{self, Options};
+use crate::archiver::{self, Archiver, Options};
 use crate::replay::Replay;
 use crate::simulation::Faulty;
 use crate::{Archive, Catalog, Error, Monitor, Store};
@@ -69,6 +69,10 @@ async fn beside<T>(task: impl Future<Output = Result<Infallible, Error>>, story:
         Err(error) = Box::pin(task) => panic!("expected it to go on, but: {error}"),
         told = Box::pin(story) => told,
     }
+}
+
+async fn begun(world: &World) -> Archiver<'_, Cluster> {
+    Archiver::begin(&world.store, &world.cluster, OPTIONS, &world.archiver.monitor).await.unwrap()
 }
 
 impl World {

@@ -2,14 +2,10 @@
 
 use super::*;
 use crate::Base;
-use crate::archiver::{Archiver, Pruned};
+use crate::archiver::Pruned;
 
 fn object(base: &Base, name: &str) -> Path {
     Path::from(format!("archive/{ID}/base/{}/{name}", base.name))
-}
-
-async fn begun(world: &World) -> Archiver<'_, Cluster> {
-    Archiver::begin(&world.store, &world.cluster, OPTIONS, &world.archiver.monitor).await.unwrap()
 }
 
 /// Makes seven bases, of which four are too old.
