@@ -18,6 +18,7 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.io.UncheckedIOException;
 import java.net.InetSocketAddress;
+import java.net.ServerSocket;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -122,7 +123,17 @@ final class FakeNode implements AutoCloseable {
 
     /** Stops the server, and waits until its port is free. */
     void kill() throws InterruptedException {
+        var listening = server.getListenSockets().getFirst();
         server.shutdownNow().awaitTermination();
+        // The JDK closes the socket only when its selector next wakes up.
+        Poll.until("a free port", () -> {
+            try (var socket = new ServerSocket()) {
+                socket.bind(listening);
+                return true;
+            } catch (IOException _) {
+                return false;
+            }
+        });
     }
 
     /** An error with google.rpc.ErrorInfo. */
