@@ -177,13 +177,13 @@ async fn archive_each_cluster<T>(
         }
         let finished = async {
             let stopped = stop.clone().await;
-            archiver.finish().await;
+            archiver.finish().await?;
             unrecorded.until_empty().await;
-            stopped
+            Ok(stopped)
         };
         let Err(error) = tokio::select! {
             biased;
-            stopped = finished => return Ok(stopped),
+            finished = finished => return finished,
             never = unrecorded.record(monitor) => match never {},
             ended = Box::pin(archiver.run()) => ended,
         };

@@ -83,11 +83,27 @@ impl<S: Source> Archiver<'_, S> {
         Ok(())
     }
 
+    /// The base of another process may follow chunks that this one has not seen, so that the chain would seem to have lost them.
+    async fn reread_stale_tips(&self) -> Result<(), Error> {
+        let groups = self.catalog.lock().bases().last().map(|base| base.groups.clone()).unwrap_or_default();
+        for BaseGroup { number, after, .. } in groups {
+            let known = || self.tip(number).map(|tip| tip.number);
+            if known() < after.map(|link| link.number)
+                && let Some(tip) = self.archive.tip(number).await?
+                && known() < Some(tip.number)
+            {
+                self.set_tip(number, tip);
+            }
+        }
+        Ok(())
+    }
+
     pub(crate) async fn take_base_if_due(&self) -> Result<(), Error> {
         if self.base_due().is_none() {
             return Ok(());
         }
         self.reread_bases().await?;
+        self.reread_stale_tips().await?;
         let Some(reason) = self.base_due() else { return Ok(()) };
         self.take_base(reason).await.map(drop)
     }

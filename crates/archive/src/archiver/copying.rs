@@ -47,7 +47,7 @@ impl<S: Source> Archiver<'_, S> {
         Unsent { bytes, tip: Tip::whole(chunk.header, hash), has_more }
     }
 
-    fn set_tip(&self, group: u32, tip: Tip) {
+    pub(super) fn set_tip(&self, group: u32, tip: Tip) {
         self.catalog.lock().set_tip(group, tip);
         self.publish();
     }

@@ -89,8 +89,8 @@ impl<S: Source> Archiver<'_, S> {
         }
     }
 
-    /// Fails if the cluster that has begun a backup does not continue these chains and the newest base. If it stops answering, the
-    /// backup may be all that is left of it, and is kept.
+    /// Fails if the cluster does not continue these chains and the newest base. Silence is no failure: the backup or chunk that
+    /// is under way may be all that is left of the cluster.
     pub(super) async fn check_ends(&self, tips: &BTreeMap<u32, Tip>) -> Result<(), Error> {
         let ends = tips.iter().flat_map(|(group, tip)| [Some(tip.header.clone()), self.end_of_base(*group)]).flatten();
         let check = async |end: Header| match timeout(MAJORITY_PATIENCE, self.has_entry(&end)).await {

@@ -196,6 +196,35 @@ async fn a_chunk_that_waits_for_the_store_outlives_the_cluster() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stop_just_after_a_rollback_fails() {
+    for (seconds, found) in [(1, "its log ends earlier"), (2, "another content")] {
+        let world = World::new();
+        let story = async {
+            pass_async(2 * SECOND).await;
+            world.work(2).await;
+            pass_async(2 * SECOND + SECOND / 2).await;
+            world.cluster.facts().logs.get_mut(&1).unwrap().truncate(1);
+            (0..2 * seconds).for_each(|_| world.cluster.write_to_all());
+        };
+        let ended = archiver::run_until(&world.store, &world.cluster, OPTIONS, &world.archiver.monitor, story).await;
+        says(&ended.unwrap_err(), &[found, "new URL"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_base_that_follows_the_chunks_of_another_process_makes_no_further_one_due() {
+    let world = World::new();
+    world.cluster.add_group();
+    world.archived(world.work(1)).await;
+    let archiver = begun(&world).await;
+    world.work(1).await;
+    begun(&world).await.take_base_now().await.unwrap();
+    archiver.copy(1, &mut None).await.unwrap();
+    archiver.take_base_if_due().await.unwrap();
+    assert_eq!(world.catalog().await.bases().len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_base_from_after_a_rollback_is_abandoned() {
     for is_only_in_a_base in [false, true] {
         let world = World::new();
