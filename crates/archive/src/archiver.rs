@@ -175,7 +175,7 @@ async fn archive_each_cluster<T>(
         {
             unrecorded.add(Replacement { old: old.clone(), new: archiver.archive.clone(), new_tip: archiver.tip(1) });
         }
-        let finished = async {
+        let finish = async {
             let stopped = stop.clone().await;
             archiver.finish().await?;
             unrecorded.until_empty().await;
@@ -183,7 +183,7 @@ async fn archive_each_cluster<T>(
         };
         let Err(error) = tokio::select! {
             biased;
-            finished = finished => return finished,
+            finished = finish => return finished,
             never = unrecorded.record(monitor) => match never {},
             ended = Box::pin(archiver.run()) => ended,
         };

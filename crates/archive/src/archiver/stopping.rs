@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::FutureExt as _;
+use futures::future::{join_all, try_join};
 use tokio::time::{sleep, timeout};
 
 use super::{Archiver, LOOK};
@@ -45,18 +46,20 @@ impl<S: Source> Archiver<'_, S> {
     /// Hurries the other tasks, and waits until all that the cluster has acknowledged by now can be restored. Fails after a rollback.
     pub(super) async fn finish(&self) -> Result<(), Error> {
         self.is_stopping.send_replace(true);
-        // The first group's entries open the chains of all others.
-        self.finish_chain(1).await?;
-        let added: Vec<u32> = self.catalog.lock().tips.keys().copied().filter(|group| *group > 1).collect();
-        try_join_all(added.into_iter().map(|group| self.finish_chain(group))).await.map(drop)
+        let tips = self.catalog.lock().tips.clone();
+        // A log that was rolled back may end before its chain, and so look archived.
+        try_join(self.check_ends(&tips), self.finish_chains().map(Ok)).await.map(drop)
     }
 
-    async fn finish_chain(&self, group: u32) -> Result<(), Error> {
+    async fn finish_chains(&self) {
+        // The first group's entries open the chains of all others.
+        self.finish_chain(1).await;
+        let added: Vec<u32> = self.catalog.lock().tips.keys().copied().filter(|group| *group > 1).collect();
+        join_all(added.into_iter().map(|group| self.finish_chain(group))).await;
+    }
+
+    async fn finish_chain(&self, group: u32) {
         let end = end_of_log(group, self.source.read(group, u64::MAX), self.monitor).await;
-        if end.is_some() {
-            // A log that was rolled back may end before its chain, and so look archived.
-            self.check_ends(&self.tip(group).map(|tip| (group, tip)).into_iter().collect()).await?;
-        }
         let is_finished = || {
             let Some(end) = &end else { return !self.uploading.lock().contains(&group) };
             let catalog = self.catalog.lock();
@@ -66,7 +69,6 @@ impl<S: Source> Archiver<'_, S> {
         while !is_finished() {
             sleep(LOOK).await;
         }
-        Ok(())
     }
 
     /// Ends after a short pause if the archiver is stopping, and otherwise never.

@@ -298,6 +298,19 @@ async fn a_stop_archives_all_that_was_acknowledged_also_past_a_gap() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stop_compares_the_histories_while_it_waits_for_a_slow_cluster() {
+    let world = World::new();
+    world.cluster.add_group();
+    let begun_ms = world.cluster.now_ms();
+    let story = async {
+        pass_async(2 * SECOND).await;
+        world.cluster.facts().read_time = 4 * SECOND;
+    };
+    stopped_after(&world, story).await.unwrap();
+    assert_eq!((world.cluster.now_ms() - begun_ms) / 1_000, 2 + 4 + 4, "one read for each Raft group");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stop_fails_only_if_entries_are_known_to_be_left_behind() {
     for (is_down, has_majority) in [(true, true), (true, false), (false, false)] {
         let world = World::new();

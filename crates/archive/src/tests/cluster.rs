@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
+use ticketrail_poll::pass_async;
 use tokio::time::Instant;
 
 use crate::backup::Incoming;
@@ -57,6 +58,8 @@ pub(super) struct Facts {
     pub(super) is_sealed: bool,
     pub(super) term: u64,
     pub(super) has_majority: bool,
+    /// How long a read with a majority takes.
+    pub(super) read_time: Duration,
     pub(super) skipped: Duration,
     /// Each entry with the state after it, by Raft group.
     pub(super) logs: BTreeMap<u32, Vec<(Entry, State)>>,
@@ -83,6 +86,7 @@ impl Cluster {
             version: "0.9.0".into(),
             entry_format: 12,
             is_sealed: false,
+            read_time: Duration::ZERO,
             term: 1,
             has_majority: true,
             skipped: Duration::ZERO,
@@ -195,6 +199,10 @@ impl Cluster {
 
 impl Source for Cluster {
     async fn read(&self, group: u32, from: u64) -> Result<Page, Error> {
+        let read_time = self.facts().read_time;
+        if !read_time.is_zero() {
+            pass_async(read_time).await;
+        }
         let has_majority = self.facts().has_majority;
         if has_majority { Ok(self.page(0, group, from, true)) } else { Err(unavailable()) }
     }
