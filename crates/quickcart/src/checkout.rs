@@ -21,10 +21,10 @@ use ticketrail_demo::ledger::Ledger;
 use ticketrail_demo::orders::{Order, orders};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
 
 use crate::basket::Basket;
 use crate::outbox::Outbox;
+use crate::pace::Pace;
 use crate::shop::{Shop, TOPIC};
 use crate::{expiry, stores};
 
@@ -48,6 +48,9 @@ pub(crate) struct CheckoutArgs {
     /// Orders a second
     #[arg(long, default_value_t = 50, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) rate: u32,
+    /// Go below that rate while orders pile up in the cluster
+    #[arg(long)]
+    pub(crate) adaptive: bool,
     /// When an order that is not confirmed is cancelled
     #[arg(long, default_value = "10m", value_parser = humantime::parse_duration, value_name = "DURATION")]
     pub(crate) expire_after: Duration,
@@ -94,10 +97,11 @@ pub(crate) async fn run(shop: &Shop, args: &CheckoutArgs) -> anyhow::Result<()> 
         expire_after: args.expire_after,
     });
     let room = Arc::new(Semaphore::new(IN_FLIGHT));
-    let (every, opened) = (Duration::from_secs(1) / args.rate, Instant::now());
+    let arrivals = arrivals(orders(args.orders)?);
+    let mut pace = if args.adaptive { Pace::adaptive(args.rate, shop.orders()?) } else { Pace::fixed(args.rate) };
     let mut flying = JoinSet::new();
-    for (place, order) in arrivals(orders(args.orders)?) {
-        sleep_until(opened + every * place).await;
+    for (place, order) in arrivals {
+        pace.turn(place, !is_late(&order) && !is_malformed(&order)).await;
         let checkout = Arc::clone(&checkout);
         if is_late(&order) {
             flying.spawn(async move { checkout.accept_late(order).await });

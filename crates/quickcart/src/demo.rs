@@ -42,7 +42,7 @@ use self::run::Run;
 use crate::Worker;
 use crate::outside::{LATEST, LONGEST_PAUSE};
 
-/// Accepting the orders takes about this many seconds, so that the faults hit orders on their way.
+/// Accepting the orders takes at least this many seconds, so that the faults hit orders on their way.
 const FEED_SECONDS: usize = 75;
 /// The exit code if the demo was interrupted.
 const INTERRUPTED: u8 = 130;
@@ -55,7 +55,7 @@ pub(crate) struct DemoArgs {
     /// Orders to accept, 500 to 69659
     #[arg(long, default_value_t = 5_000, value_name = "N", value_parser = clap::value_parser!(u64).range(500..=ORDERS as u64))]
     orders: u64,
-    /// Orders a second [default: all of them in 75 s]
+    /// Orders a second [default: all of them in 75 s, or more slowly if they pile up]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
     /// Of a thousand requests, how many the payment gateway carries out and never answers
@@ -140,6 +140,11 @@ impl DemoArgs {
     pub(crate) fn rate(&self) -> u32 {
         let steady = u32::try_from(self.orders().div_ceil(FEED_SECONDS)).unwrap_or(u32::MAX);
         self.rate.unwrap_or(steady)
+    }
+
+    /// Whether checkout may go below the rate. One that the user has named is kept.
+    pub(crate) fn is_adaptive(&self) -> bool {
+        self.rate.is_none()
     }
 
     /// The workers in other languages. It fails before anything is started if they lack a program or PostgreSQL.

@@ -6,6 +6,7 @@
 //! **To see how a step is made, read `payment.rs`.**
 //!
 //! - [`checkout`]: accepts orders, each a [`basket`], and announces them, by way of its [`outbox`] if it has a database;
+//! - [`pace`]: when the next shopper comes;
 //! - [`stock`], [`fraud`], [`payment`], [`store`], [`courier`], [`notification`]: the workers, one for each step;
 //! - [`stores`]: which store an order is for, and the limit of each;
 //! - [`expiry`]: cancels orders that take too long;
@@ -23,6 +24,7 @@ mod fraud;
 mod notification;
 mod outbox;
 mod outside;
+mod pace;
 mod payment;
 mod shop;
 mod stock;

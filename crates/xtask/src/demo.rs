@@ -1,8 +1,13 @@
 //! `cargo xtask demo`: builds `rail` and `quickcart`, and runs the demo of the order system.
 
+use std::path::Path;
 use std::process::{Command, ExitCode};
 
+use serde_json::Value;
+
+use crate::files;
 use crate::sdks::{self, POLYGLOT};
+use crate::tally::Tally;
 use crate::workspace::{Profile, Workspace, become_program};
 
 /// The first argument that selects the pipeline of queues, `rail demo`.
@@ -21,12 +26,40 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
     if let Some(args) = polyglot(args) {
         return sdks::demo(workspace, &rail, &args);
     }
-    let quickcart = workspace.build_as_for_tests("quickcart", &[])?;
     let (program, args) = match args.split_first() {
         Some((first, args)) if first == MEND => (MEND, args),
         Some(_) | None => ("demo", args),
     };
-    become_program(Command::new(quickcart).arg(program).arg("--rail").arg(rail).args(args))
+    become_program(quickcart(workspace, &rail, program)?.args(args))
+}
+
+/// Builds what `cargo xtask demo` runs without arguments.
+pub(crate) fn as_in_the_readme(workspace: &Workspace) -> Result<Command, String> {
+    quickcart(workspace, &workspace.build_rail(Profile::Dev)?, "demo")
+}
+
+fn quickcart(workspace: &Workspace, rail: &Path, program: &str) -> Result<Command, String> {
+    let mut command = Command::new(workspace.build_as_for_tests("quickcart", &[])?);
+    command.arg(program).arg("--rail").arg(rail);
+    Ok(command)
+}
+
+/// Runs a demo as one test.
+pub(crate) fn test(demo: &mut Command) -> Result<Tally, String> {
+    let printed = files::output(demo.arg("--json"))?;
+    println!("{printed}");
+    most_are_confirmed(&printed).map(|()| Tally { passed: 1, ..Tally::default() })
+}
+
+/// A shop whose workers are too slow cancels its orders, and still passes its audit.
+fn most_are_confirmed(report: &str) -> Result<(), String> {
+    let report: Value = serde_json::from_str(report).map_err(|error| format!("expected a report, but {error}"))?;
+    match ["confirmed", "accepted"].map(|count| report[count].as_u64()) {
+        [Some(confirmed), Some(accepted)] if confirmed > accepted / 2 => Ok(()),
+        [confirmed, accepted] => {
+            Err(format!("expected most orders to be confirmed, but {confirmed:?} of {accepted:?} are"))
+        }
+    }
 }
 
 /// The other arguments, if `args` ask for workers in other languages and name no folder with them.

@@ -15,17 +15,14 @@ mod together;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use serde_json::Value;
-
 use self::arguments::{Arguments, Languages, RUST, Task};
 pub(crate) use self::sdk::{FOLDER, Sdk};
 pub(crate) use self::tasks::Sdks;
 use self::together::Conformance;
 pub(crate) use self::together::{POLYGLOT, RUNNER_PACKAGE, RUST_DRIVER_PACKAGE, demo};
-use crate::files::{self, failed};
+use crate::files::failed;
 use crate::report::Report;
 use crate::setup::{self, Purpose};
-use crate::tally::Tally;
 use crate::workspace::{GetRail, Profile, Workspace, become_program};
 
 /// The help text.
@@ -174,21 +171,6 @@ pub(crate) fn add_shops(workspace: &Workspace, report: &mut Report) {
 
 fn add_quickcart(sdks: &Sdks<'_>, rail: &Path, report: &mut Report) {
     if let Some(mut demo) = together::quickcart(sdks, rail, report) {
-        report.tests("SDKs: QuickCart", || {
-            let printed = files::output(demo.args(QUICKCART_SIZE).arg("--json"))?;
-            println!("{printed}");
-            most_are_confirmed(&printed).map(|()| Tally { passed: 1, ..Tally::default() })
-        });
-    }
-}
-
-/// A shop whose workers are too slow cancels its orders, and still passes its audit.
-fn most_are_confirmed(report: &str) -> Result<(), String> {
-    let report: Value = serde_json::from_str(report).map_err(|error| format!("expected a report, but {error}"))?;
-    match ["confirmed", "accepted"].map(|count| report[count].as_u64()) {
-        [Some(confirmed), Some(accepted)] if confirmed > accepted / 2 => Ok(()),
-        [confirmed, accepted] => {
-            Err(format!("expected most orders to be confirmed, but {confirmed:?} of {accepted:?} are"))
-        }
+        report.tests("SDKs: QuickCart", || crate::demo::test(demo.args(QUICKCART_SIZE)));
     }
 }

@@ -4,7 +4,7 @@ use std::process::{Command, ExitCode};
 
 use crate::report::Report;
 use crate::workspace::{Profile, RAIL_BIN, Workspace, at_low_priority, built};
-use crate::{chaos, interop, kubernetes, packages, peers, planted, sdks, sim, upgrade};
+use crate::{chaos, demo, interop, kubernetes, packages, peers, planted, sdks, sim, upgrade};
 
 /// The help text.
 pub(crate) const USAGE: &str = "\
@@ -21,13 +21,14 @@ counts as one, except for interop, sdks and shops, whose tests are counted. The 
   shops       the example shops: their tests, and under kills    (cluster-tests/shops/soak.py)
   keycloak    the manual's recipe against the real Keycloak      (cluster-tests/tests/sign_in)
   flash-sale  20 s of overload, with each order accounted for    (cargo xtask bench flash-sale)
+  demo        the README's demo, which must confirm most orders  (cargo xtask demo)
   upgrade     from each release: forward, back, forward again    (cargo xtask upgrade)
   kubernetes  the chart on a real Kubernetes, under load         (cargo xtask kubernetes)
 
 The first four are simulated, and run at low priority beside the others. The commands in brackets can run longer.
 ";
 
-const CAMPAIGNS: [&str; 12] = [
+const CAMPAIGNS: [&str; 13] = [
     "seeds",
     "matrix",
     "planted",
@@ -38,6 +39,7 @@ const CAMPAIGNS: [&str; 12] = [
     "shops",
     "keycloak",
     "flash-sale",
+    "demo",
     "upgrade",
     "kubernetes",
 ];
@@ -55,6 +57,7 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
     let kubernetes = chosen.contains(&"kubernetes").then(|| kubernetes::prepare(workspace, &[])).transpose()?;
     let keycloak = chosen.contains(&"keycloak").then(|| keycloak(workspace)).transpose()?;
     let flash_sale = chosen.contains(&"flash-sale").then(|| peers::short_flash_sale(workspace)).transpose()?;
+    let demo = chosen.contains(&"demo").then(|| demo::as_in_the_readme(workspace)).transpose()?;
     let sim = |args: &[&str]| -> Result<Command, String> {
         let mut command = Command::new(sim::build(workspace, &[])?);
         command.args(args);
@@ -95,6 +98,9 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         }
         if let Some(mut flash_sale) = flash_sale {
             report.campaign("flash-sale", &mut flash_sale);
+        }
+        if let Some(mut demo) = demo {
+            report.tests("demo", || demo::test(&mut demo));
         }
         if let Some(kubernetes) = kubernetes {
             kubernetes.add_to(&mut report);

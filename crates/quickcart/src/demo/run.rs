@@ -153,9 +153,12 @@ impl Run {
             ("--expire-after", format!("{}s", EXPIRE_AFTER.as_secs())),
         ];
         let told = told.into_iter().chain(self.outbox().map(|database| ("--database-url", database.url.clone())));
-        let flags: Vec<String> = told.flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
+        let mut flags: Vec<String> = told.flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
+        flags.extend(self.args.is_adaptive().then(|| "--adaptive".to_owned()));
         self.programs.start(Program::Checkout, &flags)?;
-        self.board.event(format_args!("checkout accepts {} orders, {} a second", self.orders.len(), self.args.rate()));
+        let (orders, rate) = (self.orders.len(), self.args.rate());
+        let unless = if self.args.is_adaptive() { ", or fewer if they pile up" } else { "" };
+        self.board.event(format_args!("checkout accepts {orders} orders, {rate} a second{unless}"));
 
         let (sender, seen) = watch::channel(Seen::default());
         self.seen = seen;
