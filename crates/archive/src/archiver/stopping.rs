@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::{join_all, try_join};
+use futures::future::{ok, try_join, try_join_all};
 use tokio::time::{sleep, timeout};
 
 use super::{Archiver, LOOK};
@@ -46,20 +46,23 @@ impl<S: Source> Archiver<'_, S> {
     /// Hurries the other tasks, and waits until all that the cluster has acknowledged by now can be restored. Fails after a rollback.
     pub(super) async fn finish(&self) -> Result<(), Error> {
         self.is_stopping.send_replace(true);
-        let tips = self.catalog.lock().tips.clone();
-        // A log that was rolled back may end before its chain, and so look archived.
-        try_join(self.check_ends(&tips), self.finish_chains().map(Ok)).await.map(drop)
-    }
-
-    async fn finish_chains(&self) {
         // The first group's entries open the chains of all others.
-        self.finish_chain(1).await;
-        let added: Vec<u32> = self.catalog.lock().tips.keys().copied().filter(|group| *group > 1).collect();
-        join_all(added.into_iter().map(|group| self.finish_chain(group))).await;
+        let added = async {
+            let added: Vec<u32> = self.catalog.lock().tips.keys().copied().filter(|group| *group > 1).collect();
+            try_join_all(added.into_iter().map(|group| self.finish_chain(group, ok(())))).await.map(drop)
+        };
+        self.finish_chain(1, added).await
     }
 
-    async fn finish_chain(&self, group: u32) {
+    /// Waits until the chain has reached the end of its log, and then for `next`. The histories are compared meanwhile.
+    async fn finish_chain(&self, group: u32, next: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
         let end = end_of_log(group, self.source.read(group, u64::MAX), self.monitor).await;
+        // A log that was rolled back may end before its chain, and so look archived.
+        let tips = end.as_ref().and_then(|_| self.tip(group)).map(|tip| (group, tip)).into_iter().collect();
+        try_join(self.check_ends(&tips), self.wait_for_chain(group, end).then(|()| next)).await.map(drop)
+    }
+
+    async fn wait_for_chain(&self, group: u32, end: Option<Page>) {
         let is_finished = || {
             let Some(end) = &end else { return !self.uploading.lock().contains(&group) };
             let catalog = self.catalog.lock();

@@ -307,7 +307,7 @@ async fn a_stop_compares_the_histories_while_it_waits_for_a_slow_cluster() {
         world.cluster.facts().read_time = 4 * SECOND;
     };
     stopped_after(&world, story).await.unwrap();
-    assert_eq!((world.cluster.now_ms() - begun_ms) / 1_000, 2 + 4 + 4, "one read for each Raft group");
+    assert_eq!((world.cluster.now_ms() - begun_ms) / 1_000, 2 + 3 * 4, "two ends, and the second comparison");
 }
 
 #[tokio::test(start_paused = true)]

@@ -212,6 +212,26 @@ async fn a_stop_just_after_a_rollback_fails() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stop_fails_if_a_rolled_back_raft_group_answers_only_after_the_first_was_given_up() {
+    let world = World::new();
+    world.cluster.add_group();
+    let story = async {
+        world.work(2).await;
+        pass_async(2 * SECOND + SECOND / 2).await;
+        let mut facts = world.cluster.facts();
+        facts.logs.get_mut(&2).unwrap().truncate(1);
+        facts.read_time = 60 * SECOND;
+    };
+    let comes_back = async {
+        pass_async(8 * SECOND).await;
+        world.cluster.facts().read_time = Duration::ZERO;
+    };
+    let stopped = archiver::run_until(&world.store, &world.cluster, OPTIONS, &world.archiver.monitor, story);
+    says(&futures::join!(stopped, comes_back).0.unwrap_err(), &["Raft group 2", "its log ends earlier"]);
+    world.archiver.has_said("Raft group 1 does not answer");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_base_that_follows_the_chunks_of_another_process_makes_no_further_one_due() {
     let world = World::new();
     world.cluster.add_group();
