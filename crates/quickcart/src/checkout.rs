@@ -48,7 +48,7 @@ pub(crate) struct CheckoutArgs {
     /// Orders a second
     #[arg(long, default_value_t = 50, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) rate: u32,
-    /// Go below that rate while orders pile up in the cluster
+    /// Slow down, to 10 a second at the least, while orders pile up. It needs a cluster that has not had these orders
     #[arg(long)]
     pub(crate) adaptive: bool,
     /// When an order that is not confirmed is cancelled

@@ -41,6 +41,7 @@ use self::report::Report;
 use self::run::Run;
 use crate::Worker;
 use crate::outside::{LATEST, LONGEST_PAUSE};
+use crate::pace::LEAST_RATE;
 
 /// Accepting the orders takes at least this many seconds, so that the faults hit orders on their way.
 const FEED_SECONDS: usize = 75;
@@ -144,7 +145,7 @@ impl DemoArgs {
 
     /// Whether checkout may go below the rate. One that the user has named is kept.
     pub(crate) fn is_adaptive(&self) -> bool {
-        self.rate.is_none()
+        self.rate.is_none() && self.rate() > LEAST_RATE
     }
 
     /// The workers in other languages. It fails before anything is started if they lack a program or PostgreSQL.

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use ticketrail_client::Error;
 use ticketrail_client::saga::Saga;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -12,8 +13,8 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 const RECENT: Duration = Duration::from_secs(5);
 /// So many more may be under way, which lets the flow begin and grow.
 const HEADROOM: u64 = 100;
-/// The longest wait for room. A longer one would look like a write outage in the demo's report.
-const LONGEST_WAIT: Duration = Duration::from_millis(100);
+/// So many orders come each second even without room. Longer gaps would look like a write outage in the demo's report.
+pub(crate) const LEAST_RATE: u32 = 10;
 /// How often the orders that have ended are counted.
 const COUNT_EVERY: Duration = Duration::from_millis(250);
 
@@ -38,22 +39,28 @@ impl Pace {
     pub(crate) fn adaptive(rate: u32, orders: Saga) -> Self {
         Self::following(rate, move || {
             let orders = orders.clone();
-            async move { orders.counts().await.ok().map(|counts| counts.completed + counts.compensated + counts.stuck) }
+            async move { orders.counts().await.map(|counts| counts.completed + counts.compensated + counts.stuck) }
         })
     }
 
-    /// `count` says how many sagas have ended. `None`: the cluster did not answer.
+    /// `count` says how many sagas have ended.
     fn following<F>(rate: u32, count: impl Fn() -> F + Send + 'static) -> Self
     where
-        F: Future<Output = Option<u64>> + Send,
+        F: Future<Output = Result<u64, Error>> + Send,
     {
         let (sender, allowed) = watch::channel(HEADROOM);
         tokio::spawn(async move {
-            let mut counts = Counts::default();
+            let (mut counts, mut has_failed) = (Counts::default(), false);
             while !sender.is_closed() {
-                if let Some(ended) = count().await {
-                    sender.send_replace(counts.allowed(Instant::now(), ended));
+                let ended = count().await;
+                match &ended {
+                    Ok(ended) => _ = sender.send_replace(counts.allowed(Instant::now(), *ended)),
+                    Err(_) if has_failed => {}
+                    Err(error) => {
+                        eprintln!("checkout slows down, since it cannot count the orders that have ended: {error}")
+                    }
                 }
+                has_failed = ended.is_err();
                 sleep(COUNT_EVERY).await;
             }
         });
@@ -71,7 +78,7 @@ impl Pace {
         self.started += u64::from(starts_saga);
         if self.started > *self.allowed.borrow() {
             let room = self.allowed.wait_for(|allowed| self.started <= *allowed);
-            let _ = timeout(LONGEST_WAIT.saturating_sub(self.every), room).await;
+            let _ = timeout((Duration::from_secs(1) / LEAST_RATE).saturating_sub(self.every), room).await;
             self.opened += due.elapsed();
         }
     }
@@ -118,7 +125,7 @@ mod tests {
         let counted = Arc::clone(&ends);
         let count = move || {
             let ended = counted.lock().expect("locked").partition_point(|end| *end <= Instant::now());
-            std::future::ready(Some(9_000 + ended as u64))
+            std::future::ready(Ok(9_000 + ended as u64))
         };
         let mut pace = if is_adaptive { Pace::following(rate, count) } else { Pace::fixed(rate) };
         let (opened, mut fed) = (Instant::now(), Fed::default());
