@@ -44,7 +44,7 @@ pub(super) async fn end_of_log(
 
 impl<S: Source> Archiver<'_, S> {
     /// Hurries the other tasks, and waits until all that the cluster has acknowledged by now can be restored. Fails after a rollback.
-    pub(super) async fn finish(&self) -> Result<(), Error> {
+    pub(crate) async fn finish(&self) -> Result<(), Error> {
         self.is_stopping.send_replace(true);
         // The first group's entries open the chains of all others.
         let added = async {
@@ -67,6 +67,8 @@ impl<S: Source> Archiver<'_, S> {
             let Some(end) = &end else { return !self.uploading.lock().contains(&group) };
             let catalog = self.catalog.lock();
             index_after(catalog.tips.get(&group).and_then(|tip| tip.header.last)) >= index_after(end.applied)
+                // Another archiver may have written the entry that adds a Raft group.
+                && (group > 1 || (2..=end.groups).all(|added| catalog.tips.contains_key(&added)))
                 && catalog.bases().iter().any(|base| catalog.reach(base).1)
         };
         while !is_finished() {

@@ -311,6 +311,26 @@ async fn a_stop_compares_the_histories_while_it_waits_for_a_slow_cluster() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stop_waits_for_a_raft_group_that_only_another_archiver_has_seen() {
+    let world = World::new();
+    world.archived(world.work(1)).await;
+    let (archiver, mut unsent) = (begun(&world).await, None);
+    world.work(1).await;
+    world.objects.faults().is_down = true;
+    archiver.copy(1, &mut unsent).await.unwrap_err();
+    world.objects.faults().is_down = false;
+    world.cluster.add_group();
+    begun(&world).await.copy(1, &mut None).await.unwrap();
+    archiver.copy(1, &mut unsent).await.unwrap();
+    world.cluster.facts().read_time = SECOND;
+    let mut stop = Box::pin(archiver.finish());
+    assert!(tokio::time::timeout(10 * SECOND, &mut stop).await.is_err(), "the second group's entry is not archived");
+    archiver.copy(2, &mut None).await.unwrap();
+    stop.await.unwrap();
+    assert_eq!(world.restore(None).await.unwrap().0, world.cluster.states());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stop_fails_only_if_entries_are_known_to_be_left_behind() {
     for (is_down, has_majority) in [(true, true), (true, false), (false, false)] {
         let world = World::new();
