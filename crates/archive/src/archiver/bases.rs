@@ -163,7 +163,7 @@ impl<S: Source> Archiver<'_, S> {
             groups.map(|&(number, last, _)| BaseGroup { number, last, after: tips.get(&number).map(link) }).collect();
         let count = |bytes, _| self.monitor.update(|health| health.uploaded_bytes += bytes);
         // At once, since a backup that nobody reads could hold up the other answers on its connection.
-        let (manifest, (), last_crc32) = futures::try_join!(
+        let (manifest, _, last_crc32) = futures::try_join!(
             backup::upload(store, incoming, count),
             self.check_ends(&tips),
             self.last_crc32(&groups).map(Ok)

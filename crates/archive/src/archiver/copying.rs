@@ -214,7 +214,7 @@ impl<S: Source> Archiver<'_, S> {
     }
 
     /// Opens the chains of the Raft groups that a page of the first one may show.
-    async fn open_chains(&self, group: u32, page: &Page) -> Result<(), Error> {
+    pub(super) async fn open_chains(&self, group: u32, page: &Page) -> Result<(), Error> {
         for added in (2..=page.groups).filter(|_| group == 1) {
             self.open_chain(added).await?;
         }

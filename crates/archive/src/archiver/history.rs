@@ -90,14 +90,15 @@ impl<S: Source> Archiver<'_, S> {
     }
 
     /// Fails if the cluster does not continue these chains and the newest base. Silence is no failure: the backup or chunk that
-    /// is under way may be all that is left of the cluster.
-    pub(super) async fn check_ends(&self, tips: &BTreeMap<u32, Tip>) -> Result<(), Error> {
+    /// is under way may be all that is left of the cluster. Returns whether it has answered for each.
+    pub(super) async fn check_ends(&self, tips: &BTreeMap<u32, Tip>) -> Result<bool, Error> {
         let ends = tips.iter().flat_map(|(group, tip)| [Some(tip.header.clone()), self.end_of_base(*group)]).flatten();
         let check = async |end: Header| match timeout(MAJORITY_PATIENCE, self.has_entry(&end)).await {
             Ok(Err(error @ Error::Diverged(_))) => Err(error),
-            Ok(_) | Err(_) => Ok(()),
+            Ok(Ok(_)) => Ok(true),
+            Ok(Err(_)) | Err(_) => Ok(false),
         };
-        try_join_all(ends.filter(|end| end.last.is_some()).map(check)).await.map(drop)
+        try_join_all(ends.filter(|end| end.last.is_some()).map(check)).await.map(|answered| !answered.contains(&false))
     }
 
     /// The CRC-32 of each last entry that a node still has. A base is worth keeping without them.

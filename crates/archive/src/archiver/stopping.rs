@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use futures::FutureExt as _;
 use futures::future::{ok, try_join, try_join_all};
 use tokio::time::{sleep, timeout};
 
-use super::{Archiver, LOOK};
+use super::{AGAIN, Archiver, LOOK};
 use crate::chunk::index_after;
 use crate::source::{Page, Source};
 use crate::{Error, Monitor, Store, text};
@@ -42,6 +41,12 @@ pub(super) async fn end_of_log(
     end
 }
 
+async fn wait_until(is_done: impl Fn() -> bool) {
+    while !is_done() {
+        sleep(LOOK).await;
+    }
+}
+
 impl<S: Source> Archiver<'_, S> {
     /// Hurries the other tasks, and waits until all that the cluster has acknowledged by now can be restored. Fails after a rollback.
     pub(crate) async fn finish(&self) -> Result<(), Error> {
@@ -54,26 +59,44 @@ impl<S: Source> Archiver<'_, S> {
         self.finish_chain(1, added).await
     }
 
-    /// Waits until the chain has reached the end of its log, and then for `next`. The histories are compared meanwhile.
+    /// Waits until the chain has reached the end of its log. Then it compares their histories, while `next` runs.
     async fn finish_chain(&self, group: u32, next: impl Future<Output = Result<(), Error>>) -> Result<(), Error> {
-        let end = end_of_log(group, self.source.read(group, u64::MAX), self.monitor).await;
-        // A log that was rolled back may end before its chain, and so look archived.
-        let tips = end.as_ref().and_then(|_| self.tip(group)).map(|tip| (group, tip)).into_iter().collect();
-        try_join(self.check_ends(&tips), self.wait_for_chain(group, end).then(|()| next)).await.map(drop)
-    }
-
-    async fn wait_for_chain(&self, group: u32, end: Option<Page>) {
-        let is_finished = || {
-            let Some(end) = &end else { return !self.uploading.lock().contains(&group) };
-            let catalog = self.catalog.lock();
-            index_after(catalog.tips.get(&group).and_then(|tip| tip.header.last)) >= index_after(end.applied)
-                // Another archiver may have written the entry that adds a Raft group.
-                && (group > 1 || (2..=end.groups).all(|added| catalog.tips.contains_key(&added)))
-                && catalog.bases().iter().any(|base| catalog.reach(base).1)
+        let Some(end) = self.end_of_own_log(group).await else {
+            wait_until(|| !self.uploading.lock().contains(&group)).await;
+            return next.await;
         };
-        while !is_finished() {
+        // Another archiver may have written the entry that adds a Raft group, so that this one never reads it.
+        while self.open_chains(group, &end).await.is_err() {
             sleep(LOOK).await;
         }
+        wait_until(|| self.has_archived(group, &end)).await;
+        try_join(self.check_chain(group), next).await.map(drop)
+    }
+
+    /// If another cluster keeps answering, the copying task ends this archiver, and that cluster's archiver is stopped in turn.
+    async fn end_of_own_log(&self, group: u32) -> Option<Page> {
+        loop {
+            let end = end_of_log(group, self.source.read(group, u64::MAX), self.monitor).await?;
+            if end.cluster_id == self.archive.cluster_id() {
+                return Some(end);
+            }
+            sleep(AGAIN).await;
+        }
+    }
+
+    fn has_archived(&self, group: u32, end: &Page) -> bool {
+        let catalog = self.catalog.lock();
+        index_after(catalog.tips.get(&group).and_then(|tip| tip.header.last)) >= index_after(end.applied)
+            && catalog.bases().iter().any(|base| catalog.reach(base).1)
+    }
+
+    /// A log that was rolled back may end before its chain, and so look archived.
+    async fn check_chain(&self, group: u32) -> Result<(), Error> {
+        if !self.check_ends(&self.tip(group).map(|tip| (group, tip)).into_iter().collect()).await? {
+            self.monitor
+                .log(&format!("warning: Raft group {group} no longer answers, so a rollback would go unnoticed"));
+        }
+        Ok(())
     }
 
     /// Ends after a short pause if the archiver is stopping, and otherwise never.

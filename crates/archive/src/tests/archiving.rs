@@ -388,6 +388,51 @@ async fn a_cluster_that_takes_over_the_address_is_recorded_as_the_successor_but_
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stop_archives_a_successor_with_a_shorter_log_that_has_just_taken_the_address() {
+    const NEW: &str = "0123456789abcdef0123456789abcdef";
+    let world = World::new();
+    let story = async {
+        world.work(12).await;
+        let mut facts = world.cluster.facts();
+        facts.id = NEW.into();
+        facts.logs.get_mut(&1).unwrap().truncate(2);
+    };
+    stopped_after(&world, story).await.unwrap();
+    assert!(world.store.exists(&format!("{ID}/successors/{NEW}")).await.unwrap());
+    assert_eq!(Archive::of(&world.store, NEW).catalog().await.unwrap().bases().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_outlasts_one_answer_from_another_cluster() {
+    let world = World::new();
+    let story = async {
+        world.work(2).await;
+        world.cluster.facts().id = "0123456789abcdef0123456789abcdef".into();
+    };
+    let leads_back = async {
+        pass_async(2 * SECOND + SECOND / 20).await;
+        world.cluster.facts().id = ID.into();
+    };
+    futures::join!(stopped_after(&world, story), leads_back).0.unwrap();
+    assert_eq!(world.restore(None).await.unwrap().0, world.cluster.states());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_warns_if_the_cluster_falls_silent_before_the_histories_are_compared() {
+    let world = World::new();
+    let story = async {
+        pass_async(2 * SECOND).await;
+        world.cluster.facts().read_time = SECOND;
+    };
+    let falls_silent = async {
+        pass_async(2 * SECOND + SECOND / 2).await;
+        world.cluster.facts().read_time = 60 * SECOND;
+    };
+    futures::join!(stopped_after(&world, story), falls_silent).0.unwrap();
+    world.archiver.has_said("a rollback would go unnoticed");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stop_records_a_successor_that_no_longer_answers() {
     const NEW: &str = "0123456789abcdef0123456789abcdef";
     let world = World::new();

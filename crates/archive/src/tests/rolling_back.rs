@@ -212,6 +212,25 @@ async fn a_stop_just_after_a_rollback_fails() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stop_fails_if_the_chunk_that_it_waits_for_is_from_before_a_rollback() {
+    let world = World::new();
+    world.archived(world.work(1)).await;
+    let (archiver, mut unsent) = (begun(&world).await, None);
+    let archived = world.cluster.facts().logs[&1].len();
+    world.work(2).await;
+    world.objects.faults().is_down = true;
+    archiver.copy(1, &mut unsent).await.unwrap_err();
+    world.objects.faults().is_down = false;
+    world.cluster.facts().logs.get_mut(&1).unwrap().truncate(archived);
+    world.cluster.write_to_all();
+    let stores = async {
+        pass_async(SECOND).await;
+        archiver.copy(1, &mut unsent).await.unwrap();
+    };
+    says(&futures::join!(archiver.finish(), stores).0.unwrap_err(), &["its log ends earlier"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stop_fails_if_a_rolled_back_raft_group_answers_only_after_the_first_was_given_up() {
     let world = World::new();
     world.cluster.add_group();
