@@ -1,5 +1,5 @@
 # syntax=docker/dockerfile:1
-# Build at the root of the tree, with BuildKit: docker build --file deploy/Dockerfile --tag ticketrail:0.4.0 .
+# Build at the root of the tree, with BuildKit: docker build --file deploy/Dockerfile --tag ticketrail:0.5.0 .
 # `cargo xtask dist` makes the same image without Docker: it runs rootfs.sh too, and reads the last stage of this file.
 
 FROM rust:1-bookworm AS builder

@@ -1,6 +1,6 @@
 # Three nodes on one machine. They survive the loss of a container, but not that of the machine.
 #
-#   docker build --file deploy/Dockerfile --tag ticketrail:0.4.0 .
+#   docker build --file deploy/Dockerfile --tag ticketrail:0.5.0 .
 #   echo "TICKETRAIL_PEER_SECRET=$(openssl rand -hex 32)" > deploy/.env
 #   docker compose --file deploy/compose.yaml up --detach --wait
 #   docker compose --file deploy/compose.yaml exec a rail cluster members
@@ -9,7 +9,7 @@
 name: ticketrail
 
 x-node: &node
-  image: ${TICKETRAIL_IMAGE:-ticketrail:0.4.0}
+  image: ${TICKETRAIL_IMAGE:-ticketrail:0.5.0}
   restart: unless-stopped
   # On SIGTERM a node stops in order within 20 s.
   stop_grace_period: 40s

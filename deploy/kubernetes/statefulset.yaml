@@ -63,7 +63,7 @@ spec:
               app.kubernetes.io/name: ticketrail
       containers:
         - name: ticketrail
-          image: ticketrail:0.4.0
+          image: ticketrail:0.5.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_NAMESPACE

@@ -26,4 +26,4 @@
 package ticketrail
 
 // Version is the version of this SDK.
-const Version = "0.4.0"
+const Version = "0.5.0"

@@ -222,6 +222,28 @@ mod tests {
             Keys,
             Restores,
         ],
+        &[
+            RestoredMoments,
+            InputChecksums,
+            KeyHolds,
+            KeyReviews,
+            KeyOperations,
+            SagaKeys,
+            LaterStepsFirst,
+            OverdueWork,
+            Seals,
+            StepChecks,
+            OverflowedEvents,
+            RoutineAudit,
+            Lockers,
+            LightDedupIds,
+            NodeReleases,
+            SmallReceives,
+            Migrations,
+            PayloadSearch,
+            OrderedDeadlines,
+            OperatorFences,
+        ],
     ];
 
     #[test]

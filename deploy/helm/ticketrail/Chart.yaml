@@ -2,9 +2,9 @@ apiVersion: v2
 name: ticketrail
 description: A replicated work queue that loses nothing
 type: application
-version: 0.4.0
+version: 0.5.0
 # The version of the server, and the tag of its image.
-appVersion: 0.4.0
+appVersion: 0.5.0
 kubeVersion: ">=1.29.0-0"
 home: https://github.com/ticketrail/ticketrail
 sources:

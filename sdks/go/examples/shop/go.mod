@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/jackc/pgx/v5 v5.14.1
-	github.com/ticketrail/ticketrail/sdks/go v0.4.0
+	github.com/ticketrail/ticketrail/sdks/go v0.5.0
 	golang.org/x/sync v0.25.0
 )
 

@@ -23,7 +23,7 @@
     <dependency>
       <groupId>io.github.ticketrail</groupId>
       <artifactId>ticketrail-spring-boot-starter</artifactId>
-      <version>0.4.0</version>
+      <version>0.5.0</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

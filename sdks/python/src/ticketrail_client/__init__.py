@@ -46,7 +46,7 @@ from ._task import Call, EventHeader, Output, SagaKey, SagaStep, Task
 from ._tokens import TokenRequest
 from ._worker import AsyncWorker, Worker
 
-__version__ = "0.4.0"
+__version__ = "0.5.0"
 
 __all__ = [
     "AsyncClient",
