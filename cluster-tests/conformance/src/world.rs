@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use ticketrail_cluster_tests::cluster::Cluster;
 use ticketrail_postgres::Database;
 use tokio::runtime::Runtime;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
@@ -143,8 +143,7 @@ fn access(rules: &BTreeMap<String, String>) -> String {
 
 /// The two sides of a proxy. It shows the nodes' certificate.
 fn tls(dir: &Path) -> anyhow::Result<(TlsAcceptor, TlsConnector)> {
-    #[expect(deprecated, reason = "all our TLS uses ring, which has no post-quantum key exchange")]
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(aws_lc_rs::default_provider());
     let chain = vec![CertificateDer::from_pem_file(dir.join("node.pem"))?];
     let server = ServerConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions()?;
     let mut server =

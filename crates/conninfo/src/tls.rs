@@ -18,7 +18,7 @@ use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream}
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream as Encrypted;
 use tokio_rustls::rustls::client::Resumption;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::sign::SingleCertAndKey;
 use tokio_rustls::rustls::version::{TLS12, TLS13};
@@ -114,8 +114,7 @@ impl Tls {
     }
 
     fn config(&self) -> Result<ClientConfig, Error> {
-        #[expect(deprecated, reason = "all our TLS uses ring, which has no post-quantum key exchange")]
-        let (conninfo, provider) = (&self.conninfo, Arc::new(ring::default_provider()));
+        let (conninfo, provider) = (&self.conninfo, Arc::new(aws_lc_rs::default_provider()));
         if self.mode == Mode::VerifyFull && self.host.is_empty() {
             return Err(Error::invalid("a name in host for sslmode=verify-full", "only hostaddr"));
         }

@@ -60,9 +60,6 @@ pub(crate) struct Http(Client);
 
 impl Http {
     pub(crate) fn new(provider: &str, ca_file: Option<&Path>) -> Result<Self, Error> {
-        // An error means that the process has a provider already.
-        #[expect(deprecated, reason = "all our TLS uses ring, which has no post-quantum key exchange")]
-        let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
         let provider = url(provider)?;
         // A redirect would take a code or a secret to another host.
         let mut builder = Client::builder().timeout(TIMEOUT).connect_timeout(CONNECT_TIMEOUT).redirect(Policy::none());

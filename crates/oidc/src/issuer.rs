@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use jsonwebtoken::Algorithm;
 use serde::{Deserialize, Deserializer};
 
-use crate::{CliClient, ConsoleClient, Subject, http, registration, signature};
+use crate::{CliClient, ConsoleClient, Subject, http, registration};
 
 /// A provider whose tokens are accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -64,8 +64,9 @@ fn one_or_more<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<String>, D::Er
     })
 }
 
+/// The algorithms that an issuer may use. None of them has a shared secret.
 fn all_algorithms() -> Vec<String> {
-    signature::ALGORITHMS.iter().map(|algorithm| format!("{algorithm:?}")).collect()
+    ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA"].map(str::to_owned).into()
 }
 
 fn usual_scopes() -> Vec<String> {

@@ -1,7 +1,7 @@
 //! The public keys of a provider (RFC 7517).
 
 use jsonwebtoken::jwk::Jwk;
-use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey};
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, DecodingKeyKind};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -49,7 +49,12 @@ pub(crate) struct Key {
 impl Key {
     fn read(value: &Value) -> Option<Self> {
         let text = |name: &str| value.get(name).and_then(Value::as_str).map(str::to_owned);
-        let public = DecodingKey::from_jwk(&Jwk::deserialize(value).ok()?).ok()?;
+        let mut public = DecodingKey::from_jwk(&Jwk::deserialize(value).ok()?).ok()?;
+        if let DecodingKeyKind::RsaModulusExponent { n, e } = public.kind() {
+            // Some providers write a number with a zero byte in front, which AWS-LC refuses.
+            let [n, e] = [n, e].map(|number| Vec::from_iter(number.iter().copied().skip_while(|byte| *byte == 0)));
+            public = DecodingKey::from_rsa_raw_components(&n, &e);
+        }
         let signs = text("use").is_none_or(|purpose| purpose == "sig") && public.family() != AlgorithmFamily::Hmac;
         signs.then(|| Self { id: text("kid"), algorithm: text("alg"), public })
     }
@@ -76,5 +81,17 @@ impl Keys {
     /// The keys with this id; all, for a token that names none.
     pub(crate) fn named<'k>(&'k self, id: Option<&'k str>) -> impl Iterator<Item = &'k Key> {
         self.usable.iter().filter(move |key| id.is_none() || key.id.as_deref() == id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_rsa_key_may_have_zero_bytes_in_front_of_its_numbers() {
+        let key = Key::read(&serde_json::json!({ "kty": "RSA", "n": "AP8A", "e": "AAEAAQ" })).expect("a key");
+        let DecodingKeyKind::RsaModulusExponent { n, e } = key.public.kind() else { panic!("not an RSA key") };
+        assert_eq!((n.as_slice(), e.as_slice()), ([255, 0].as_slice(), [1, 0, 1].as_slice()));
     }
 }

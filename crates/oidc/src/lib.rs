@@ -16,7 +16,6 @@ mod keys;
 mod lock_out;
 mod provider;
 mod registration;
-mod signature;
 mod token;
 
 pub use self::client::OtherClient;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::keys::Keys;
-use crate::{Issuer, OtherClient, client, signature};
+use crate::{Issuer, OtherClient, client};
 
 /// How far the provider's clock may be ahead, in seconds. It does not extend a token's life.
 const CLOCK_SKEW_S: u64 = 60;
@@ -250,7 +250,6 @@ impl<'t> Unverified<'t> {
     }
 
     fn signed_claims(&self, issuer: &Issuer, keys: &Keys) -> Result<Claims, Invalid> {
-        signature::install();
         let other_algorithm = || Invalid::Algorithm(issuer.algorithms.join(", "));
         let algorithm = issuer.algorithm(&self.header.alg).ok_or_else(other_algorithm)?;
         let mut validation = Validation::new(algorithm);

@@ -82,9 +82,6 @@ impl std::fmt::Debug for ProfileKeys {
 
 pub(super) fn connect(bucket: &str, credentials: Credentials, given: Variables) -> Result<Clients, Error> {
     let variables = settle(credentials, given.clone())?;
-    // An error means that the process has a provider already.
-    #[expect(deprecated, reason = "all our TLS uses ring, which has no post-quantum key exchange")]
-    let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
     let mut client = ClientOptions::new().with_timeout_disabled().with_read_timeout(SILENCE);
     if endpoint(&variables).is_some_and(|endpoint| endpoint.starts_with("http://")) {
         // With fixed keys nothing is encrypted then, and the machine needs no certificates.

@@ -19,7 +19,7 @@ use ticketrail_input::pem::Content;
 use ticketrail_input::{limits, text};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
@@ -194,8 +194,7 @@ fn tls(authority: Option<&Path>) -> Result<TlsConnector, Failure> {
                 .to_owned(),
         }));
     }
-    #[expect(deprecated, reason = "all our TLS uses ring, which has no post-quantum key exchange")]
-    let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|error| Failure::plain(Exit::Failed, format!("expected to set up TLS, but {error}")))?
         .with_root_certificates(roots)

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use aws_lc_rs::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use aws_lc_rs::digest::{Context, SHA256};
+use aws_lc_rs::rand::SystemRandom;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
-use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use ring::digest::{Context, SHA256};
-use ring::rand::SystemRandom;
 use serde::{Deserialize, Serialize};
 use ticketrail_oidc::Tokens;
 
@@ -189,7 +189,7 @@ impl Records {
 }
 
 pub(super) fn random<const BYTES: usize>() -> Option<[u8; BYTES]> {
-    Some(ring::rand::generate(&SystemRandom::new()).ok()?.expose())
+    Some(aws_lc_rs::rand::generate(&SystemRandom::new()).ok()?.expose())
 }
 
 pub(super) fn no_randomness() -> Failure {

@@ -22,7 +22,7 @@ use ticketrail_core::Timestamp;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio_rustls::rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use tokio_rustls::rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
-use tokio_rustls::rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature};
+use tokio_rustls::rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature};
 use tokio_rustls::rustls::pki_types::{CertificateDer, DnsName, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::{Acceptor, NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use tokio_rustls::rustls::time_provider::TimeProvider;
@@ -125,8 +125,7 @@ impl Certificate {
         authorities: Vec<CertificateDer<'static>>,
         clock: Clock,
     ) -> Result<Self, CertificateFlaw> {
-        #[expect(deprecated, reason = "all our TLS uses ring, which has no post-quantum key exchange")]
-        let (provider, clock) = (Arc::new(ring::default_provider()), Arc::new(WallClock(clock)));
+        let (provider, clock) = (Arc::new(aws_lc_rs::default_provider()), Arc::new(WallClock(clock)));
         let mut roots = RootCertStore::empty();
         for authority in authorities {
             roots.add(authority)?;

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use ticketrail_poll::{DEADLINE, poll};
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -255,8 +255,7 @@ fn a_service_that_cannot_be_reached_or_trusted_is_unavailable() {
     ticketrail_certificates::certificate(dir, "ca", "service", "IP:127.0.0.1");
     let certificate = CertificateDer::from_pem_file(dir.join("service.pem")).expect("a certificate");
     let key = PrivateKeyDer::from_pem_file(dir.join("service.key")).expect("a key");
-    #[expect(deprecated, reason = "all our TLS uses ring, which has no post-quantum key exchange")]
-    let tls = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let tls = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
     let tls = tls.with_safe_default_protocol_versions().expect("versions").with_no_client_auth();
     let service = Service::start(Some(Arc::new(tls.with_single_cert(vec![certificate], key).expect("TLS"))));
     let url = format!("https://ann:secret@{}/", service.address);
