@@ -15,6 +15,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
       - run: cargo xtask publish check
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
@@ -64,6 +65,21 @@ jobs:
       - uses: actions/download-artifact@v5
         with:
           path: ${{ runner.temp }}/dist
+      - uses: mamba-org/setup-micromamba@v2
+      - if: matrix.part == 'maven'
+        uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
+      - if: matrix.part == 'maven'
+        run: |
+          mvn --batch-mode org.apache.maven.plugins:maven-dependency-plugin:3.11.0:unpack \
+            -Dartifact=org.apache.maven:apache-maven:3.10.3:tar.gz:bin "-DoutputDirectory=$RUNNER_TEMP"
+          echo "$RUNNER_TEMP/apache-maven-3.10.3/bin" >>"$GITHUB_PATH"
+      - if: matrix.part == 'npm'
+        uses: actions/setup-node@v5
+        with:
+          node-version: "26"
       - run: cargo xtask publish "$PART" "$RUNNER_TEMP/dist"
         env:
           PART: ${{ matrix.part }}
@@ -90,6 +106,7 @@ jobs:
       - uses: actions/download-artifact@v5
         with:
           path: ${{ runner.temp }}/dist
+      - uses: mamba-org/setup-micromamba@v2
       - run: cargo xtask publish github "$RUNNER_TEMP/dist"
         env:
           GH_TOKEN: ${{ github.token }}

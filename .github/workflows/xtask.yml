@@ -30,7 +30,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # Tests build the earlier releases.
+          # `soak` needs the last release.
           fetch-depth: 0
           persist-credentials: false
       - uses: actions/cache@v4
@@ -38,10 +38,29 @@ jobs:
           path: /cache/ccache
           key: ccache-${{ inputs.runner }}-${{ inputs.command }}-${{ hashFiles('Cargo.lock') }}
           restore-keys: ccache-${{ inputs.runner }}-${{ inputs.command }}-
+      - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.27"
+          cache: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: "25"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: "26"
+      # The Python of actions/setup-python needs a newer glibc than Debian 12 has, and Debian's Maven is too old for the Java SDK.
       - run: |
           git config --system --add safe.directory '*'
           apt-get update
-          apt-get install --yes --no-install-recommends ccache python3-venv
+          apt-get install --yes --no-install-recommends ccache maven
+          micromamba create --yes --prefix /opt/python --channel conda-forge python=3.15
+          ln --symbolic /opt/python/bin/python3 /usr/local/bin/
+          mvn --batch-mode org.apache.maven.plugins:maven-dependency-plugin:3.11.0:unpack \
+            -Dartifact=org.apache.maven:apache-maven:3.10.3:tar.gz:bin -DoutputDirectory=/opt
+          printf '%s
+' /opt/apache-maven-3.10.3/bin /usr/lib/ccache >>"$GITHUB_PATH"
       - run: cargo xtask "$COMMAND"
       - if: inputs.command == 'dist'
         uses: actions/upload-artifact@v4

@@ -31,9 +31,7 @@ pub struct Deployment {
 
 /// The folder `deploy/` of this tree.
 pub fn folder() -> PathBuf {
-    // Of the run, not of the build: a build may serve another checkout, where a target folder is shared.
-    let package = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
-    Path::new(&package).join("../deploy")
+    crate::paths::repository("deploy")
 }
 
 /// The files of the manifests in `folder`.

@@ -6,7 +6,7 @@ use std::process::{Child, Command};
 
 use anyhow::{Context, bail, ensure};
 use nix::sys::signal::{Signal, kill};
-use nix::unistd::{Pid, geteuid};
+use nix::unistd::Pid;
 
 /// Sends `signal` to a process that this test started.
 pub fn signal(child: &Child, signal: Signal) -> anyhow::Result<()> {
@@ -44,15 +44,6 @@ pub fn copy_dir(from: &Path, to: &Path) -> anyhow::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Whether this test runs as root. Says so where it does not: under `CI=true` a skipped test is a failure.
-pub fn needs_root() -> bool {
-    let root = geteuid().is_root();
-    if !root {
-        println!("skipped: needs root");
-    }
-    root
 }
 
 /// A small disk of its own, in memory; unmounted when dropped.

@@ -8,7 +8,7 @@
 //! - [`faults`]: kills a process, fills a disk, copies one;
 //! - [`deployment`], [`dockerfile`]: reads `deploy/` and holds it against our rules;
 //! - [`monitoring`]: reads the alerts and dashboards of `deploy/`;
-//! - [`ports`]: finds free ones;
+//! - [`paths`]: the repository's files, and installed tools; [`ports`]: finds free ones;
 //! - [`release`]: what a release has left on its disk, and what it answered;
 //! - [`replay`]: replays a stopped node's log and compares the result with its state; compares replicas;
 //! - [`sagas`]: the same for sagas, with their workers;
@@ -22,6 +22,7 @@ pub mod dockerfile;
 pub mod faults;
 pub mod load;
 pub mod monitoring;
+pub mod paths;
 pub mod release;
 pub mod replay;
 pub mod sagas;

@@ -12,10 +12,10 @@ use nix::sys::signal::Signal;
 use crate::faults;
 use ticketrail_poll::{DEADLINE, poll};
 
-/// The program under test: `TICKETRAIL_TEST_RAIL_BIN`, which `cargo xtask test` sets.
+/// The program under test: `TICKETRAIL_TEST_RAIL_BIN`, or else the one that cargo has built for the tests of its package.
 pub fn rail() -> anyhow::Result<PathBuf> {
-    let path = std::env::var_os("TICKETRAIL_TEST_RAIL_BIN").map(PathBuf::from);
-    path.context("expected the path of a built `rail` in TICKETRAIL_TEST_RAIL_BIN; run `cargo xtask test`")
+    let path = ["TICKETRAIL_TEST_RAIL_BIN", "CARGO_BIN_EXE_rail"].into_iter().find_map(std::env::var_os);
+    path.map(PathBuf::from).context("TICKETRAIL_TEST_RAIL_BIN must name a built `rail`; `cargo xtask ignored` sets it")
 }
 
 /// What the peers of all clusters of tests share, other people's clusters included: a foreign disk must come as far as to be

@@ -1,9 +1,6 @@
-//! The programs that drills need, and their Debian packages.
+//! The programs that drills need.
 
 use std::path::PathBuf;
-
-/// The programs for the tests, with their packages. `cargo xtask` installs them from the same list.
-const PROGRAMS: &str = include_str!("../../../crates/xtask/src/programs.txt");
 
 /// A program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,13 +50,6 @@ impl Tool {
         }
     }
 
-    /// The package that contains it, on Debian and its derivatives.
-    pub fn package(self) -> &'static str {
-        let mut lines = PROGRAMS.lines().filter_map(|line| line.split_once(' '));
-        // Every program is in the list. A test checks that.
-        lines.find(|(name, _)| *name == self.name()).map_or(self.name(), |(_, package)| package)
-    }
-
     /// Whether it is installed.
     pub fn is_there(self) -> bool {
         let path = std::env::var_os("PATH").unwrap_or_default();
@@ -78,13 +68,7 @@ pub fn missing(tools: impl IntoIterator<Item = Tool>) -> Option<String> {
         return None;
     }
     let names: Vec<&str> = missing.iter().map(|tool| tool.name()).collect();
-    let mut packages: Vec<&str> = missing.iter().map(|tool| tool.package()).collect();
-    packages.dedup();
-    Some(format!(
-        "expected the programs {}, but they are not on PATH\n  Debian, Ubuntu: sudo apt-get install {}",
-        names.join(", "),
-        packages.join(" ")
-    ))
+    Some(format!("{} not found on PATH; `.ci/install debian` installs them", names.join(", ")))
 }
 
 #[cfg(test)]
@@ -92,26 +76,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_tool_stands_in_the_list_from_which_they_are_installed() {
-        use Tool::{Faketime, Fallocate, Fsfreeze, Ip, Mkfs, Mount, Nft, Nsenter, Strace, Tc, Unshare};
-        for tool in [Ip, Tc, Unshare, Nsenter, Mount, Fallocate, Nft, Strace, Mkfs, Fsfreeze, Faketime] {
-            assert!(PROGRAMS.lines().any(|line| line.starts_with(&format!("{} ", tool.name()))), "{tool:?}");
-        }
-    }
-
-    #[test]
-    fn what_is_missing_is_named_with_its_package() {
+    fn what_is_missing_is_named() {
         assert_eq!(missing([]), None);
         let tools = [Tool::Strace, Tool::Nft, Tool::Strace];
         let absent: Vec<Tool> = tools.into_iter().filter(|tool| !tool.is_there()).collect();
         match missing(tools) {
             None => assert!(absent.is_empty()),
             Some(text) => {
-                assert!(text.starts_with("expected ") && text.contains("apt-get install"), "{text}");
-                assert!(
-                    absent.iter().all(|tool| text.contains(tool.name()) && text.contains(tool.package())),
-                    "{text}"
-                );
+                assert!(text.contains(".ci/install"), "{text}");
+                assert!(absent.iter().all(|tool| text.contains(tool.name())), "{text}");
             }
         }
     }

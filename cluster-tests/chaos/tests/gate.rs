@@ -3,16 +3,12 @@
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
-use ticketrail_cluster_tests::faults::needs_root;
 use ticketrail_cluster_tests::server::rail;
 
 /// Drills measure, so one runs at a time. This lock is for `cargo test`; nextest has the group `timed`.
 static TURN: Mutex<()> = Mutex::new(());
 
 fn drill(name: &str) -> anyhow::Result<()> {
-    if !needs_root() {
-        return Ok(());
-    }
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     // Where what a failed drill wrote is kept.
     let dir = std::path::Path::new(env!("CARGO_TARGET_TMPDIR")).join("chaos");
@@ -29,21 +25,25 @@ fn drill(name: &str) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn drill_1_kill_leader() -> anyhow::Result<()> {
     drill("kill-leader")
 }
 
 #[test]
+#[ignore = "needs root"]
 fn drill_9_isolated_leader() -> anyhow::Result<()> {
     drill("isolated-leader")
 }
 
 #[test]
+#[ignore = "needs root"]
 fn drill_31_schedules() -> anyhow::Result<()> {
     drill("schedules")
 }
 
 #[test]
+#[ignore = "needs root"]
 fn drill_6_saga_workers() -> anyhow::Result<()> {
     drill("saga-workers")
 }

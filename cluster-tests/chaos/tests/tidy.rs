@@ -8,7 +8,6 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use ticketrail_cluster_tests::faults::needs_root;
 use ticketrail_cluster_tests::server::rail;
 use ticketrail_poll::poll;
 
@@ -63,10 +62,8 @@ fn runs_left(dir: &Path) -> anyhow::Result<Vec<String>> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn an_interrupted_run_leaves_nothing() -> anyhow::Result<()> {
-    if !needs_root() {
-        return Ok(());
-    }
     let links = links()?;
     for signal in [Signal::SIGINT, Signal::SIGTERM] {
         let dir = tempfile::tempdir()?;
@@ -84,10 +81,8 @@ fn an_interrupted_run_leaves_nothing() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_killed_run_leaves_only_files_which_the_next_one_removes() -> anyhow::Result<()> {
-    if !needs_root() {
-        return Ok(());
-    }
     let links = links()?;
     let dir = tempfile::tempdir()?;
     let (mut run, _) = start(dir.path())?;

@@ -21,7 +21,7 @@ pub(crate) struct Run {
     pub(crate) checkout: PathBuf,
     /// The run's own directory, which is emptied first.
     pub(crate) dir: PathBuf,
-    /// The programs of `conda.txt`.
+    /// The programs of `.ci/environment.yml`.
     pub(crate) conda: PathBuf,
     /// The unpacked packages of `debian.txt`.
     pub(crate) debian: PathBuf,

@@ -5,7 +5,7 @@ mod proxy;
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -39,11 +39,11 @@ pub struct S3 {
 }
 
 impl S3 {
-    /// Starts a server on 127.0.0.1. `None`: it is not installed, and the test is reported as skipped.
+    /// Starts a server on 127.0.0.1. The program `weed` must be on PATH.
     ///
     /// # Errors
-    /// If it does not start, or does not honour conditional writes. With `CI=true`, also if it is not installed.
-    pub fn start() -> anyhow::Result<Option<Self>> {
+    /// If it does not start, or does not honour conditional writes.
+    pub fn start() -> anyhow::Result<Self> {
         Self::start_on(Ipv4Addr::LOCALHOST)
     }
 
@@ -51,21 +51,15 @@ impl S3 {
     ///
     /// # Errors
     /// As for [`S3::start`].
-    pub fn start_on(ip: Ipv4Addr) -> anyhow::Result<Option<Self>> {
-        let Some(program) = program() else {
-            let missing = "needs weed, which `cargo xtask test` installs from conda-forge";
-            ensure!(std::env::var_os("CI").is_none_or(|value| value != "true"), "{missing}");
-            println!("skipped: {missing}");
-            return Ok(None);
-        };
+    pub fn start_on(ip: Ipv4Addr) -> anyhow::Result<Self> {
         let (folder, address) = (tempfile::tempdir()?, SocketAddr::from((Ipv4Addr::LOCALHOST, ports::free()?)));
         let proxy = Proxy::start(ip, address)?;
         let parts = PARTS.into_iter().map(|part| Ok((part, ports::free()?))).collect::<anyhow::Result<Vec<_>>>()?;
-        let server = serve(&program, folder.path(), address.port(), &parts)?;
+        let server = serve(folder.path(), address.port(), &parts)?;
         let mut s3 = Self { server, address, parts, proxy, folder };
         let log = s3.folder.path().join("log");
         s3.prepare().with_context(|| format!("start SeaweedFS:\n{}", fs::read_to_string(log).unwrap_or_default()))?;
-        Ok(Some(s3))
+        Ok(s3)
     }
 
     /// Creates the bucket, and waits until it takes objects.
@@ -158,15 +152,8 @@ impl Drop for S3 {
     }
 }
 
-/// The program on PATH, or else the one that `cargo xtask` has installed.
-fn program() -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let installed = std::env::var_os("TICKETRAIL_TEST_PROGRAMS").map(PathBuf::from);
-    std::env::split_paths(&path).chain(installed).map(|folder| folder.join("weed")).find(|file| file.is_file())
-}
-
 /// Starts all parts of SeaweedFS in one process, with S3 on `port`.
-fn serve(program: &Path, folder: &Path, port: u16, parts: &[(&str, u16)]) -> anyhow::Result<Child> {
+fn serve(folder: &Path, port: u16, parts: &[(&str, u16)]) -> anyhow::Result<Child> {
     let identity = |[name, secret]: [&str; 2], actions: &str| {
         let credentials = format!(r#"[{{"accessKey": "{name}", "secretKey": "{secret}"}}]"#);
         format!(r#"{{"name": "{name}", "credentials": {credentials}, "actions": [{actions}]}}"#)
@@ -175,7 +162,7 @@ fn serve(program: &Path, folder: &Path, port: u16, parts: &[(&str, u16)]) -> any
     fs::write(folder.join("s3.json"), format!(r#"{{"identities": [{identities}]}}"#))?;
     let mut command = Command::new("setpriv");
     // If the test is killed, so is the server.
-    command.args(["--pdeathsig", "KILL", "--"]).arg(program).args(["-logtostderr", "server", "-dir=."]);
+    command.args(["--pdeathsig", "KILL", "--"]).arg("weed").args(["-logtostderr", "server", "-dir=."]);
     command.args(["-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3.ip.bind=127.0.0.1", "-master.telemetry=false"]);
     // Alone, the master needs no election.
     command.args(["-master.peers=none", "-master.volumeSizeLimitMB=256", "-volume.max=32", "-volume.minFreeSpace=0"]);
@@ -241,8 +228,9 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs an S3 server"]
     fn it_stays_on_loopback_and_answers_as_it_is_told() -> anyhow::Result<()> {
-        let Some(s3) = S3::start()? else { return Ok(()) };
+        let s3 = S3::start()?;
         let path = format!("{BUCKET}/name");
         let create = |keys| request(s3.proxy.address, keys, &path, &["-X", "PUT", "-H", "If-None-Match: *", "-d", "a"]);
         let read = || request(s3.proxy.address, USER, &path, &[]);

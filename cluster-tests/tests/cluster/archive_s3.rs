@@ -18,9 +18,10 @@ const STORE_PROBLEM: &str = "ticketrail_archive_problem{kind=\"store\"}";
 
 /// They share one server, which takes seconds to start.
 #[test]
+#[ignore = "needs an S3 server"]
 fn archives_and_backups_go_to_s3_and_come_back() -> anyhow::Result<()> {
     let _turn = turns::together();
-    let Some(s3) = S3::start()? else { return Ok(()) };
+    let s3 = S3::start()?;
     // A flush in the middle of the large backup's messages would leave two files, each smaller than a part.
     let mut cluster = Cluster::of(1, &["--flush-age", "10m"])?;
     cluster.start_all()?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use ticketrail_client::{Client, Error, Reason};
-use ticketrail_cluster_tests::faults::{SmallDisk, needs_root};
+use ticketrail_cluster_tests::faults::SmallDisk;
 use ticketrail_cluster_tests::replay;
 use ticketrail_cluster_tests::server::{Server, rail};
 use ticketrail_poll::{DEADLINE, poll_async};
@@ -47,11 +47,9 @@ async fn a_directory_and_a_port_have_one_server() -> anyhow::Result<()> {
 
 /// Below its mark a node refuses enqueues and settles all the same; with room again it recovers by itself.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_disk_that_is_nearly_full_refuses_enqueues_and_recovers() -> anyhow::Result<()> {
     let _alone = turns::alone();
-    if !needs_root() {
-        return Ok(());
-    }
     let dir = tempfile::tempdir()?;
     fs::create_dir(dir.path().join("data"))?;
     let disk = SmallDisk::mount(&dir.path().join("data"), 768)?;
@@ -81,11 +79,9 @@ async fn a_disk_that_is_nearly_full_refuses_enqueues_and_recovers() -> anyhow::R
 /// No room at all, under load: whatever the node does then, it loses nothing that it had acknowledged, and goes on once
 /// there is room.
 #[tokio::test]
+#[ignore = "needs root"]
 async fn a_disk_without_any_room_loses_nothing() -> anyhow::Result<()> {
     let _alone = turns::alone();
-    if !needs_root() {
-        return Ok(());
-    }
     let dir = tempfile::tempdir()?;
     fs::create_dir(dir.path().join("data"))?;
     let disk = SmallDisk::mount(&dir.path().join("data"), 768)?;

@@ -35,6 +35,7 @@ fn logs(cluster: &Cluster, at: usize, text: &str) -> anyhow::Result<Option<()>> 
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_cluster_changes_from_the_secret_to_certificates_while_it_serves() -> anyhow::Result<()> {
     let _turn = turns::together();
     let dir = tempfile::tempdir()?;

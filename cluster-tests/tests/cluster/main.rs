@@ -11,6 +11,7 @@ mod crashes;
 mod disks;
 mod failover;
 mod figures;
+mod generated;
 mod hints;
 mod incident;
 mod kill_loop;

@@ -7,7 +7,6 @@ use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
 use ticketrail_cluster_tests::cluster::Cluster;
-use ticketrail_cluster_tests::faults::needs_root;
 use ticketrail_cluster_tests::load::{self, Load, Plan};
 use ticketrail_cluster_tests::replay;
 use ticketrail_cluster_tests::server::Server;
@@ -91,10 +90,8 @@ fn way(at: usize, round: u64, seed: u64) -> Crash {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn power_losses_of_all_nodes_lose_nothing_acknowledged() -> anyhow::Result<()> {
-    if !needs_root() {
-        return Ok(());
-    }
     let _alone = turns::alone();
     let losses: u64 = size("TICKETRAIL_TEST_POWER_LOSSES", 2)?;
     let seed: u64 = size("TICKETRAIL_TEST_POWER_SEED", 1)?;
@@ -152,10 +149,8 @@ fn power_losses_of_all_nodes_lose_nothing_acknowledged() -> anyhow::Result<()> {
 
 /// A node that stands alone has no peer that could replace its disk.
 #[test]
+#[ignore = "needs root"]
 fn a_single_node_starts_after_writes_that_were_torn_by_sectors() -> anyhow::Result<()> {
-    if !needs_root() {
-        return Ok(());
-    }
     let _alone = turns::alone();
     let losses: u64 = size("TICKETRAIL_TEST_POWER_LOSSES", 2)?;
     let first: u64 = size("TICKETRAIL_TEST_POWER_SEED", 1)?;
@@ -186,10 +181,8 @@ fn a_single_node_starts_after_writes_that_were_torn_by_sectors() -> anyhow::Resu
 
 /// That the tests above can fail: on disks that lie about fsync, messages are lost, or the nodes refuse to start.
 #[test]
+#[ignore = "needs root"]
 fn on_disks_that_lie_a_power_loss_is_noticed() -> anyhow::Result<()> {
-    if !needs_root() {
-        return Ok(());
-    }
     let _alone = turns::alone();
     let mut rig = Rig::new()?;
     let addresses = rig.cluster.addresses();

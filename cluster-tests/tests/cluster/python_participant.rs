@@ -2,13 +2,13 @@
 
 #![expect(clippy::await_holding_lock, reason = "each test has a runtime of its own, and takes its turn first")]
 
-use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use ticketrail_client::Client;
 use ticketrail_client::saga::{Definition, Migration, Phase, Saga, Step};
+use ticketrail_cluster_tests::paths::{installed, repository};
 use ticketrail_cluster_tests::server::Server;
 use ticketrail_poll::until_async;
 
@@ -25,19 +25,11 @@ impl Drop for Worker {
     }
 }
 
-/// The Python of the virtual environment that has the packages in `deploy/requirements.txt`.
-fn python() -> Option<PathBuf> {
-    let tools = std::env::var_os("TICKETRAIL_TEST_DEPLOY_TOOLS").map(PathBuf::from);
-    if tools.is_none() {
-        println!("skipped: needs the packages of deploy/requirements.txt, which `cargo xtask test` installs");
-    }
-    tools.map(|tools| tools.join("python3"))
-}
-
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_worker_in_plain_python_keeps_the_contract() -> anyhow::Result<()> {
     let _alone = turns::alone();
-    let Some(python) = python() else { return Ok(()) };
+    let python = installed("conda/bin/python3")?;
     let dir = tempfile::tempdir()?;
     let server = Server::start(dir.path(), &[])?;
     let client = Client::builder().address(server.url()).connect()?;
@@ -47,7 +39,7 @@ async fn a_worker_in_plain_python_keeps_the_contract() -> anyhow::Result<()> {
         .step(Step::instant("confirm").pivot())
         .deadline(Duration::from_secs(60));
     client.admin().put_saga_definition(definition).await?;
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/examples/participant.py");
+    let script = repository("docs/examples/participant.py");
     let stock = dir.path().join("shop.db");
     let address = server.url().trim_start_matches("http://").to_owned();
     let worker = Worker(Command::new(&python).arg(&script).arg(address).arg(&stock).spawn().context("run Python")?);

@@ -1,5 +1,5 @@
-//! Tests that measure run one at a time; the others share the machine. The lock is for `cargo test`. Under nextest each test is a
-//! process, and the group `timed` in `.config/nextest.toml` does the same.
+//! Tests that measure run one at a time; the others share the machine. The lock is for `cargo test`. Under nextest, which runs the
+//! ignored tests, each test is a process, and the group `timed` in `.config/nextest.toml` does the same.
 
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 

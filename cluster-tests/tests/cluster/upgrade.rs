@@ -11,7 +11,7 @@ use ticketrail_poll::{DEADLINE, poll};
 
 use crate::turns;
 
-const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/first-format.tar.gz");
+const FIXTURE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../cluster-tests/fixtures/first-format.tar.gz");
 
 /// Runs `rail`, and returns what it prints as JSON.
 fn ask(server: &Server, line: &str) -> anyhow::Result<Value> {

@@ -39,8 +39,9 @@ fn instead_of_standby(helm: &Path, values: &str) -> anyhow::Result<Deployment> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_archiver_is_a_client_and_only_it_has_the_keys_of_the_bucket() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     let deployment = with_values(&helm, "archive", &[])?;
     let spec = |kind| object(&deployment, kind, "ticketrail-archiver").map(|object| &object["spec"]);
     let (set, monitor) = (spec("Deployment")?, spec("ServiceMonitor")?);
@@ -73,8 +74,9 @@ fn the_archiver_is_a_client_and_only_it_has_the_keys_of_the_bucket() -> anyhow::
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn a_standby_and_then_its_promotion_use_the_volume_of_the_first_server() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     let standing = with_values(&helm, "standby", &[])?;
     let promoting = instead_of_standby(&helm, &format!("restore.from=standby,archive.clusterId={ID}"))?;
     let restoring = instead_of_standby(&helm, "restore.from=archive,restore.until=2026-12-24T13:00:00Z")?;
@@ -121,8 +123,9 @@ fn a_standby_and_then_its_promotion_use_the_volume_of_the_first_server() -> anyh
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn each_guard_of_a_promotion_has_its_own_value() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     for (from, value, flag) in [
         ("standby", "force=true", "--force"),
         ("standby", "ignoreRunning=true", "--ignore-running"),
@@ -142,8 +145,9 @@ fn each_guard_of_a_promotion_has_its_own_value() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn a_rehearsal_has_a_volume_of_its_own_and_each_pod_can_have_keys_that_are_renewed() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     let keys = "archive.secret=,archive.profileSecret=keys";
     let deployment =
         with_values(&helm, "archive", &["--set", keys, "--set", "pod.labels.egress=s3,pod.annotations.role=s3"])?;
@@ -170,8 +174,9 @@ fn a_rehearsal_has_a_volume_of_its_own_and_each_pod_can_have_keys_that_are_renew
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn values_of_the_archive_that_could_not_work_are_refused() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     let promote = format!("restore.from=standby,archive.clusterId={ID}");
     for (values, wrong, cause) in [
         ("archive", "archive.url=", "no archive.url"),

@@ -46,8 +46,9 @@ fn names(volume: &Path) -> anyhow::Result<Vec<String>> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn only_a_good_backup_displaces_the_oldest_and_the_latest_is_restored() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     let deployment = with_values(&helm, "restore", &["--set", "backup.keep=2"])?;
     let backup = &object(&deployment, "CronJob", "ticketrail-backup")?["spec"]["jobTemplate"]["spec"]["template"];
     let restore = &object(&deployment, "Job", "ticketrail-restore")?["spec"]["template"];
@@ -80,9 +81,10 @@ fn only_a_good_backup_displaces_the_oldest_and_the_latest_is_restored() -> anyho
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn a_cluster_that_has_started_empty_neither_displaces_nor_hides_the_last_backup_of_a_lost_one() -> anyhow::Result<()> {
     const LOST: &str = "20200101T000000Z";
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     let deployment = with_values(&helm, "restore", &["--set", "backup.keep=1"])?;
     let backup = &object(&deployment, "CronJob", "ticketrail-backup")?["spec"]["jobTemplate"]["spec"]["template"];
     let restore = &object(&deployment, "Job", "ticketrail-restore")?["spec"]["template"];
@@ -127,8 +129,9 @@ fn a_cluster_that_has_started_empty_neither_displaces_nor_hides_the_last_backup_
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_backup_job_is_no_server_and_has_no_key_of_one() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     let deployment = with_values(&helm, "everything", &[])?;
     let pod = &object(&deployment, "CronJob", "ticketrail-backup")?["spec"]["jobTemplate"]["spec"]["template"];
     let claim = &object(&deployment, "PersistentVolumeClaim", "ticketrail-backup")?["metadata"];
@@ -146,8 +149,9 @@ fn the_backup_job_is_no_server_and_has_no_key_of_one() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn a_restore_stops_all_else_and_fills_the_claim_of_the_first_pod() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     let deployment = with_values(&helm, "restore", &[])?;
     let set = &object(&deployment, "StatefulSet", "ticketrail")?["spec"];
     let suspended = &object(&deployment, "CronJob", "ticketrail-backup")?["spec"]["suspend"];

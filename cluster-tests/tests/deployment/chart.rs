@@ -98,8 +98,9 @@ fn comparable(mut object: Value) -> (String, Value) {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_chart_makes_the_plain_manifests() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     let plain = Deployment::read(&folder())?.objects.into_iter().map(|(_, object)| object);
     // Helm makes the namespace itself.
     let plain: BTreeMap<_, _> = plain.filter(|object| object["kind"] != "Namespace").map(comparable).collect();
@@ -117,8 +118,9 @@ fn the_chart_makes_the_plain_manifests() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_chart_makes_good_manifests_from_other_values() -> anyhow::Result<()> {
-    let (Some(helm), Some(tools)) = (program("helm"), tools()) else { return Ok(()) };
+    let (helm, tools) = (program("helm")?, tools()?);
     let (keys, dir) = (keys()?, tempfile::tempdir()?);
     let mut files = Vec::new();
     // What the values ask for may break rules of the plain manifests, and nothing else may.
@@ -176,8 +178,9 @@ fn mounts_what_it_names(deployment: &Deployment) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_server_understands_the_values_of_the_chart() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     let everything = values("everything").display().to_string();
     let printed = configuration(&rendered(&helm, &["--values", &everything])?, 4)?;
     for expected in [
@@ -208,8 +211,9 @@ fn the_server_understands_the_values_of_the_chart() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn wrong_values_are_refused_with_their_names() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     for (wrong, parts) in [
         ("replica=3", ["replica", "not allowed"]),
         ("replicas=2", ["/replicas", "1, 3, 5, 7"]),
@@ -236,8 +240,9 @@ fn wrong_values_are_refused_with_their_names() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_chart_is_open_only_if_a_value_says_so() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     for (values, cause) in [
         ("replicas=3", "no tls.secret and no access.secret"),
         ("tls.secret=a", "have no access.secret"),
@@ -262,8 +267,9 @@ fn the_chart_is_open_only_if_a_value_says_so() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn a_service_that_is_reached_from_outside_gives_no_leader_hints() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     let mut checksums = BTreeSet::new();
     for (values, hints) in [
         ("service.type=ClusterIP", true),
@@ -302,8 +308,9 @@ fn each_helm_command_of_the_manual_takes_its_values_from_the_one_file() -> anyho
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn releases_can_have_other_names() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     let own = text(&helm, "ticketrail", &chart(), &SECURE)?;
     let other = text(&helm, "lunch", &chart(), &SECURE)?;
     let names = |text: &str| -> anyhow::Result<BTreeSet<String>> {
@@ -326,8 +333,9 @@ fn fixed(text: &str) -> anyhow::Result<Value> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn an_upgrade_changes_nothing_that_kubernetes_keeps_as_it_is() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     let dir = tempfile::tempdir()?;
     let next = ["--version", "9.9.9", "--app-version", "9.9.9", "--destination"];
     let output = run(Command::new(&helm).arg("package").arg(chart()).args(next).arg(dir.path()))?;
@@ -345,8 +353,9 @@ fn an_upgrade_changes_nothing_that_kubernetes_keeps_as_it_is() -> anyhow::Result
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn the_prometheus_operator_gets_the_alerts_and_grafana_the_dashboards() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     let everything = values("everything").display().to_string();
     let deployment = rendered(&helm, &["--values", &everything])?;
     let object = |kind: &str, name: &str| {

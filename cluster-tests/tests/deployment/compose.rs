@@ -24,8 +24,9 @@ fn config(compose: &Path, secret: Option<&str>) -> anyhow::Result<Output> {
 }
 
 #[test]
+#[ignore = "needs Docker Compose"]
 fn compose_starts_three_nodes_that_keep_their_data() -> anyhow::Result<()> {
-    let Some(compose) = program("docker-compose") else { return Ok(()) };
+    let compose = program("docker-compose")?;
     let refused = config(&compose, None)?;
     ensure!(!refused.status.success() && said(&refused).contains("deploy/.env"), "{}", said(&refused));
     let secret = "0123456789abcdef".repeat(4);

@@ -16,30 +16,19 @@ use std::process::{Command, Output};
 use anyhow::{Context as _, bail, ensure};
 use serde_json::{Value, json};
 use ticketrail_cluster_tests::deployment::{self, Deployment};
+use ticketrail_cluster_tests::paths;
 use ticketrail_cluster_tests::server::rail;
 
 /// Versions of Kubernetes whose schemas the manifests must fit: from the oldest that is supported anywhere to the newest.
 const VERSIONS: [&str; 4] = ["1.29", "1.31", "1.34", "1.37"];
 
-/// The folder of the checking programs. Says so where there is none: under `CI=true` a skipped test is a failure.
-fn tools() -> Option<PathBuf> {
-    let tools = std::env::var_os("TICKETRAIL_TEST_DEPLOY_TOOLS").map(PathBuf::from);
-    if tools.is_none() {
-        println!("skipped: needs the programs of deploy/requirements.txt, which `cargo xtask test` installs");
-    }
-    tools
+/// The folder with the programs of `.ci/environment.yml`.
+fn tools() -> anyhow::Result<PathBuf> {
+    paths::installed("conda/bin")
 }
 
-/// A program of deploy/programs.txt: the one on PATH, or else the one that `cargo xtask test` has installed.
-fn program(name: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let installed = std::env::var_os("TICKETRAIL_TEST_PROGRAMS").map(PathBuf::from);
-    let found =
-        std::env::split_paths(&path).chain(installed).map(|folder| folder.join(name)).find(|file| file.is_file());
-    if found.is_none() {
-        println!("skipped: needs {name}, which `cargo xtask test` installs from conda-forge");
-    }
-    found
+fn program(name: &str) -> anyhow::Result<PathBuf> {
+    Ok(tools()?.join(name))
 }
 
 fn run(command: &mut Command) -> anyhow::Result<Output> {
@@ -70,8 +59,9 @@ fn keys() -> anyhow::Result<BTreeSet<String>> {
 }
 
 #[test]
+#[ignore = "needs the linters of deploy/"]
 fn manifests_fit_the_schemas_of_kubernetes() -> anyhow::Result<()> {
-    let Some(tools) = tools() else { return Ok(()) };
+    let tools = tools()?;
     let files = deployment::manifests(&deployment::folder())?;
     for version in VERSIONS {
         let output = validate(&tools, version, &files)?;
@@ -81,8 +71,9 @@ fn manifests_fit_the_schemas_of_kubernetes() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs the linters of deploy/"]
 fn broken_manifests_are_refused_by_the_schemas() -> anyhow::Result<()> {
-    let Some(tools) = tools() else { return Ok(()) };
+    let tools = tools()?;
     let whole = fs::read_to_string(deployment::folder().join("kubernetes/statefulset.yaml"))?;
     let dir = tempfile::tempdir()?;
     let file = dir.path().join("statefulset.yaml");
@@ -102,8 +93,9 @@ fn broken_manifests_are_refused_by_the_schemas() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs the linters of deploy/"]
 fn the_dockerfile_passes_its_linter_and_a_broken_one_does_not() -> anyhow::Result<()> {
-    let Some(tools) = tools() else { return Ok(()) };
+    let tools = tools()?;
     let dockerfile = deployment::folder().join("Dockerfile");
     let output = lint(&tools, &dockerfile)?;
     ensure!(output.status.success(), "expected a good Dockerfile, but: {}", said(&output));

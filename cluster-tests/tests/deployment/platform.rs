@@ -7,9 +7,9 @@ use ticketrail_cluster_tests::deployment::Deployment;
 use crate::chart::{rendered, values};
 use crate::{configuration, program};
 
-fn platform(more: &[&str]) -> Option<anyhow::Result<Deployment>> {
+fn platform(more: &[&str]) -> anyhow::Result<Deployment> {
     let file = values("platform").display().to_string();
-    Some(rendered(&program("helm")?, &[&["--values", file.as_str()], more].concat()))
+    rendered(&program("helm")?, &[&["--values", file.as_str()], more].concat())
 }
 
 fn at<'d>(deployment: &'d Deployment, kind: &str, name: &str, path: &str) -> anyhow::Result<&'d Value> {
@@ -20,8 +20,9 @@ fn at<'d>(deployment: &'d Deployment, kind: &str, name: &str, path: &str) -> any
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn an_ingress_turns_the_console_on_under_its_address_and_needs_an_access_file() -> anyhow::Result<()> {
-    let Some(deployment) = platform(&[]).transpose()? else { return Ok(()) };
+    let deployment = platform(&[])?;
     let printed = configuration(&deployment, 0)?;
     for expected in ["console = true", "console_url = \"https://ops.shop.example/ticketrail\""] {
         ensure!(printed.lines().any(|line| line == expected), "expected {expected} in:\n{printed}");
@@ -30,15 +31,16 @@ fn an_ingress_turns_the_console_on_under_its_address_and_needs_an_access_file() 
     for (wrong, cause) in
         [("access.secret=,insecure=true", "access.secret with an Ingress"), ("ingress.host=", "ingress.host")]
     {
-        let refused = platform(&["--set", wrong]).and_then(Result::err).context(wrong)?;
+        let refused = platform(&["--set", wrong]).err().context(wrong)?;
         ensure!(refused.to_string().contains(cause), "{wrong}: {refused}");
     }
     Ok(())
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn no_pod_names_a_user_if_the_platform_assigns_one() -> anyhow::Result<()> {
-    let Some(deployment) = platform(&[]).transpose()? else { return Ok(()) };
+    let deployment = platform(&[])?;
     for pod in [
         at(&deployment, "StatefulSet", "ticketrail", "/spec/template/spec")?,
         at(&deployment, "CronJob", "ticketrail-backup", "/spec/jobTemplate/spec/template/spec")?,
@@ -52,8 +54,9 @@ fn no_pod_names_a_user_if_the_platform_assigns_one() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn objects_and_servers_get_their_additions() -> anyhow::Result<()> {
-    let Some(deployment) = platform(&[]).transpose()? else { return Ok(()) };
+    let deployment = platform(&[])?;
     for (_, object) in &deployment.objects {
         ensure!(object["metadata"]["labels"]["cost-centre"] == "orders", "{object:#}");
     }
@@ -68,9 +71,10 @@ fn objects_and_servers_get_their_additions() -> anyhow::Result<()> {
 
 /// By their names alone, a mesh would take the ports for plaintext.
 #[test]
+#[ignore = "needs Helm"]
 fn each_port_says_its_protocol() -> anyhow::Result<()> {
     for (set, expected) in [("insecure=false", ["tls", "https"]), ("tls.secret=,insecure=true", ["grpc", "http"])] {
-        let Some(deployment) = platform(&["--set", set]).transpose()? else { return Ok(()) };
+        let deployment = platform(&["--set", set])?;
         for (port, expected) in expected.into_iter().enumerate() {
             ensure!(
                 at(&deployment, "Service", "ticketrail", &format!("/spec/ports/{port}/appProtocol"))? == expected,

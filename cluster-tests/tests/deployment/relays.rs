@@ -10,8 +10,9 @@ use crate::backups::{object, with_values};
 use crate::{program, run, said};
 
 #[test]
+#[ignore = "needs Helm"]
 fn each_relay_is_a_client_with_its_own_pods_and_alerts() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     let deployment = with_values(&helm, "outbox", &[])?;
     let servers = &object(&deployment, "StatefulSet", "ticketrail")?["spec"]["template"]["spec"];
     for (relay, replicas) in [("shop", 2), ("bank", 3)] {
@@ -46,8 +47,9 @@ fn each_relay_is_a_client_with_its_own_pods_and_alerts() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Helm"]
 fn relays_that_could_not_work_are_refused() -> anyhow::Result<()> {
-    let Some(helm) = program("helm") else { return Ok(()) };
+    let helm = program("helm")?;
     for (wrong, cause) in [
         ("outbox.relays[1].name=shop", "two are named shop"),
         ("outbox.relays[1].namespace=default,outbox.relays[1].singleton=shop-outbox", "both have shop-outbox"),

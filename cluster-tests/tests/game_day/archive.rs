@@ -17,8 +17,9 @@ pub(crate) const PAGES: [&str; 5] =
     ["archive-late.md", "purged-wrong-queue.md", "region-gone.md", "standby-late.md", "two-clusters.md"];
 
 #[test]
+#[ignore = "needs an S3 server"]
 fn each_runbook_of_the_archive_leads_to_the_cause_and_the_two_procedures_work() -> anyhow::Result<()> {
-    let Some(s3) = S3::start()? else { return Ok(()) };
+    let s3 = S3::start()?;
     let (mut first, mut second) = (Cluster::start(&CALM)?, Cluster::of(3, &CALM)?);
     let (archive, mut shell) = (Archive { url: s3.url("ticketrail"), env: s3.env() }, Shell::new(&first)?);
     let data_dir = second.node(0)?.server.data_dir();

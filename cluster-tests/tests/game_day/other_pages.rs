@@ -43,6 +43,7 @@ steps:
 ";
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn each_other_runbook_leads_to_the_cause() -> anyhow::Result<()> {
     let mut cluster = Cluster::of(3, &[])?;
     let mut shell = Shell::new(&cluster)?;

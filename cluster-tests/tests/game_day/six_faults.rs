@@ -7,7 +7,6 @@ use std::fs;
 
 use anyhow::{Context as _, ensure};
 use ticketrail_cluster_tests::cluster::Cluster;
-use ticketrail_cluster_tests::faults::needs_root;
 use ticketrail_disk::LossyDisk;
 use ticketrail_poll::DEADLINE;
 
@@ -77,10 +76,8 @@ fn writes(shell: &mut Shell, page: &str) -> anyhow::Result<(u64, u64)> {
 }
 
 #[test]
+#[ignore = "needs root and Prometheus"]
 fn six_faults_are_told_and_their_runbooks_lead_to_the_cause() -> anyhow::Result<()> {
-    if !needs_root() {
-        return Ok(());
-    }
     let patience = match std::env::var("TICKETRAIL_TEST_GAME_DAY") {
         Ok(value) => {
             ensure!(value == "full", "expected TICKETRAIL_TEST_GAME_DAY=full, but got {value:?}");

@@ -4,8 +4,9 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::ensure;
+use ticketrail_cluster_tests::paths::repository;
 
-use crate::scene::{Scene, repository, run};
+use crate::scene::{Scene, run};
 use crate::{node, python, rust};
 
 /// Runs the examples of one language: an order that cannot be carried out ends with a person, and nine jobs are done.
@@ -26,8 +27,9 @@ fn example(name: &str) -> std::path::PathBuf {
 }
 
 #[test]
+#[ignore = "needs the clients of other projects"]
 fn the_examples_for_python_work() -> anyhow::Result<()> {
-    let Some(programs) = python::programs() else { return Ok(()) };
+    let programs = python::programs()?;
     let scene = Scene::start()?;
     let address = scene.grpc()?;
     work(|name| {
@@ -38,8 +40,9 @@ fn the_examples_for_python_work() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs the clients of other projects"]
 fn the_examples_for_node_work() -> anyhow::Result<()> {
-    let Some(installed) = node::installed() else { return Ok(()) };
+    let installed = node::installed()?;
     let scene = Scene::start()?;
     let (address, folder) = (scene.grpc()?, scene.folder("examples")?);
     node::furnish(&folder, &installed)?;
@@ -54,8 +57,9 @@ fn the_examples_for_node_work() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs the clients of other projects"]
 fn the_examples_for_rust_work() -> anyhow::Result<()> {
-    let Some(programs) = rust::programs() else { return Ok(()) };
+    let programs = rust::programs()?;
     let scene = Scene::start()?;
     let address = scene.grpc()?;
     work(|name| {

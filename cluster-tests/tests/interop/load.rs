@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use ticketrail_cluster_tests::cluster::{Cluster, Node};
+use ticketrail_cluster_tests::paths::repository;
 use ticketrail_cluster_tests::size::size;
 use ticketrail_poll::pass;
 
-use crate::scene::repository;
 use crate::{node, python, rust};
 
 /// A client's program.
@@ -32,10 +32,9 @@ impl Drop for Running {
 }
 
 #[test]
+#[ignore = "needs the clients of other projects"]
 fn acknowledged_messages_are_delivered_though_leaders_die() -> anyhow::Result<()> {
-    let (Some(python), Some(packages), Some(rust)) = (python::programs(), node::installed(), rust::programs()) else {
-        return Ok(());
-    };
+    let (python, packages, rust) = (python::programs()?, node::installed()?, rust::programs()?);
     let seconds: u64 = size("TICKETRAIL_TEST_INTEROP_SECONDS", 12)?;
     let every = Duration::from_secs(size("TICKETRAIL_TEST_INTEROP_KILL_EVERY", 5)?);
     let mut cluster = Cluster::start(&[])?;

@@ -4,13 +4,14 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use ticketrail_cluster_tests::paths::{self, repository};
 
 use crate::pages::{Page, STUBS};
-use crate::scene::{Scene, packages, repository, run};
+use crate::scene::{Scene, run};
 
 /// The folder with `node_modules`.
-pub(crate) fn installed() -> Option<PathBuf> {
-    packages("TICKETRAIL_TEST_NODE")
+pub(crate) fn installed() -> anyhow::Result<PathBuf> {
+    paths::installed("node")
 }
 
 /// Makes `folder` one in which programs find the packages.
@@ -32,8 +33,9 @@ pub(crate) fn install_programs(folder: &Path, installed: &Path) -> anyhow::Resul
 }
 
 #[test]
+#[ignore = "needs the clients of other projects"]
 fn the_clients_for_node_work_unmodified() -> anyhow::Result<()> {
-    let Some(installed) = installed() else { return Ok(()) };
+    let installed = installed()?;
     let scene = Scene::start()?;
     let folder = scene.folder("node")?;
     install_programs(&folder, &installed)?;

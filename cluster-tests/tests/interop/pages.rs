@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, ensure};
+use ticketrail_cluster_tests::paths::{self, repository};
 use ticketrail_poll::{DEADLINE, poll_async};
 
 use crate::node;
-use crate::scene::{Scene, packages, repository, run};
+use crate::scene::{Scene, run};
 
 /// Where the programs say that the server is.
 const SERVER: &str = "localhost:50000";
@@ -98,13 +99,14 @@ async fn three_orders_are_delivered(scene: &Scene, start: impl Fn(&str) -> Comma
 }
 
 /// The programs of the virtual environment with gRPC's packages.
-fn grpc_for_python() -> Option<PathBuf> {
-    packages("TICKETRAIL_TEST_DEPLOY_TOOLS")
+fn grpc_for_python() -> anyhow::Result<PathBuf> {
+    paths::installed("conda/bin")
 }
 
 #[tokio::test]
+#[ignore = "needs the clients of other projects"]
 async fn the_page_about_python_works_as_it_is_written() -> anyhow::Result<()> {
-    let Some(programs) = grpc_for_python() else { return Ok(()) };
+    let programs = grpc_for_python()?;
     let scene = Scene::start()?;
     let folder = scene.folder("shop")?;
     Page::read(STUBS)?.make_stubs("grpc_tools.protoc", &folder, &programs)?;
@@ -123,8 +125,9 @@ async fn the_page_about_python_works_as_it_is_written() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs the clients of other projects"]
 async fn the_page_about_node_works_as_it_is_written() -> anyhow::Result<()> {
-    let Some(installed) = node::installed() else { return Ok(()) };
+    let installed = node::installed()?;
     let scene = Scene::start()?;
     let folder = scene.folder("shop")?;
     node::furnish(&folder, &installed)?;

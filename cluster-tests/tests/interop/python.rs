@@ -6,18 +6,20 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 use ticketrail_client::{Client, EventFilter, OnFull};
+use ticketrail_cluster_tests::paths::{self, repository};
 use ticketrail_poll::until_ok;
 
-use crate::scene::{Scene, packages, repository, run};
+use crate::scene::{Scene, run};
 
 /// The programs of the virtual environment with the SDK.
-pub(crate) fn programs() -> Option<PathBuf> {
-    packages("TICKETRAIL_TEST_KUBEMQ")
+pub(crate) fn programs() -> anyhow::Result<PathBuf> {
+    paths::installed("kubemq-python/bin")
 }
 
 #[tokio::test]
+#[ignore = "needs the clients of other projects"]
 async fn the_sdk_for_python_works_unmodified() -> anyhow::Result<()> {
-    let Some(programs) = programs() else { return Ok(()) };
+    let programs = programs()?;
     let scene = Scene::start()?;
     let script = repository("cluster-tests/interop/queues.py");
     run(Command::new(programs.join("python3")).arg(script).arg(scene.grpc()?))?;
@@ -29,8 +31,9 @@ async fn the_sdk_for_python_works_unmodified() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs the clients of other projects"]
 async fn events_of_the_sdk_for_python_reach_those_who_subscribe() -> anyhow::Result<()> {
-    let Some(programs) = programs() else { return Ok(()) };
+    let programs = programs()?;
     let scene = Scene::start()?;
     let admin = scene.client()?.admin();
     // A server that dies leaves the queues of its subscribers behind, and their singletons run out.
@@ -55,13 +58,14 @@ async fn events_of_the_sdk_for_python_reach_those_who_subscribe() -> anyhow::Res
 /// Its tests for queues and events, from its package. The one for a wrong token (`test_error_scenarios.py`) is left out: it passes
 /// with every server that asks for no token, so it says nothing here.
 #[test]
+#[ignore = "needs the clients of other projects"]
 fn the_sdk_for_python_passes_its_own_tests() -> anyhow::Result<()> {
     const FILES: [&str; 4] =
         ["test_sync_queues.py", "test_async_queues.py", "test_sync_pubsub.py", "test_async_pubsub.py"];
     /// It subscribes to stored events of the past, and they are not kept.
     const LEFT_OUT: &str =
         "tests/integration/test_async_pubsub.py::TestAsyncPubSubClientSubscription::test_subscribe_to_events_store";
-    let Some(programs) = programs() else { return Ok(()) };
+    let programs = programs()?;
     let scene = Scene::start()?;
     let sources = programs.with_file_name("sources");
     let source = fs::read_dir(&sources)?.flatten().map(|entry| entry.path()).find(|path| path.is_dir());

@@ -4,17 +4,19 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
+use ticketrail_cluster_tests::paths;
 
-use crate::scene::{Scene, packages, run};
+use crate::scene::{Scene, run};
 
 /// The folder of the programs that use the SDK.
-pub(crate) fn programs() -> Option<PathBuf> {
-    packages("TICKETRAIL_TEST_KUBEMQ_RUST")
+pub(crate) fn programs() -> anyhow::Result<PathBuf> {
+    paths::installed("kubemq-rust/debug")
 }
 
 #[test]
+#[ignore = "needs the clients of other projects"]
 fn the_sdk_for_rust_works_unmodified() -> anyhow::Result<()> {
-    let Some(programs) = programs() else { return Ok(()) };
+    let programs = programs()?;
     let scene = Scene::start()?;
     run(Command::new(programs.join("kubemq-interop")).arg("tests").arg(scene.grpc()?))?;
     Ok(())
@@ -22,8 +24,9 @@ fn the_sdk_for_rust_works_unmodified() -> anyhow::Result<()> {
 
 /// Its tests for queues, from its package. They need a server, so they are marked as ignored there.
 #[test]
+#[ignore = "needs the clients of other projects"]
 fn the_sdk_for_rust_passes_its_own_tests() -> anyhow::Result<()> {
-    let Some(programs) = programs() else { return Ok(()) };
+    let programs = programs()?;
     let scene = Scene::start()?;
     let address = scene.grpc()?;
     let port = address.rsplit(':').next().context("expected a port")?;

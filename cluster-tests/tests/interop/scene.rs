@@ -46,20 +46,6 @@ impl Scene {
     }
 }
 
-/// Where `cargo xtask` has installed packages; `None`, with the reason, if it has not.
-pub(crate) fn packages(variable: &str) -> Option<PathBuf> {
-    let folder = std::env::var_os(variable).map(PathBuf::from);
-    if folder.is_none() {
-        println!("skipped: needs packages that `cargo xtask test` installs and names in {variable}");
-    }
-    folder
-}
-
-/// A folder or file of this repository.
-pub(crate) fn repository(path: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)
-}
-
 /// Runs a program, shows what it printed, and fails unless it ends well.
 pub(crate) fn run(command: &mut Command) -> anyhow::Result<String> {
     let ran = command.output().with_context(|| format!("run {command:?}"))?;

@@ -7,14 +7,16 @@ use std::thread;
 use std::time::Duration;
 
 use ticketrail_client::QueueConfig;
+use ticketrail_cluster_tests::paths::repository;
 use ticketrail_cluster_tests::size::size;
 
-use crate::scene::{Scene, repository, run};
+use crate::scene::{Scene, run};
 use crate::{python, rust};
 
 #[tokio::test]
+#[ignore = "needs the clients of other projects"]
 async fn clients_go_on_after_a_long_silence() -> anyhow::Result<()> {
-    let (Some(python), Some(rust)) = (python::programs(), rust::programs()) else { return Ok(()) };
+    let (python, rust) = (python::programs()?, rust::programs()?);
     let seconds: u64 = size("TICKETRAIL_TEST_INTEROP_SILENCE", 1)?;
     let scene = Scene::start()?;
     let admin = scene.client()?.admin();

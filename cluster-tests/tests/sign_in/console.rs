@@ -62,10 +62,11 @@ pub(crate) fn shows(browser: &mut Browser, text: &str) {
 }
 
 #[test]
+#[ignore = "needs Node.js and a browser"]
 fn a_person_signs_in_retries_24_sagas_and_is_named_in_the_audit_log() -> anyhow::Result<()> {
     let port = ports::free()?;
     let url = format!("http://127.0.0.1:{port}/ticketrail");
-    let Some(scene) = Scene::start_with(3, &url, 3_600)? else { return Ok(()) };
+    let scene = Scene::start_with(3, &url, 3_600)?;
     let _nginx = nginx(&scene, port)?;
     let runtime = tokio::runtime::Runtime::new()?;
     let client =
@@ -118,10 +119,11 @@ fn a_person_signs_in_retries_24_sagas_and_is_named_in_the_audit_log() -> anyhow:
 }
 
 #[test]
+#[ignore = "needs Node.js and a browser"]
 fn an_open_page_outlives_its_token_and_a_stranger_gets_no_session() -> anyhow::Result<()> {
     let port = ports::free()?;
     let url = format!("http://127.0.0.1:{port}/ticketrail");
-    let Some(scene) = Scene::start_with(1, &url, 8)? else { return Ok(()) };
+    let scene = Scene::start_with(1, &url, 8)?;
     let _nginx = nginx(&scene, port)?;
     let sign_in = |login: &str| {
         let mut browser = Browser::start();
@@ -162,11 +164,12 @@ fn an_open_page_outlives_its_token_and_a_stranger_gets_no_session() -> anyhow::R
 }
 
 #[test]
+#[ignore = "needs Node.js and a browser"]
 fn a_token_of_another_client_neither_renews_nor_begins_a_session() -> anyhow::Result<()> {
     let port = ports::free()?;
     let url = format!("http://127.0.0.1:{port}/ticketrail");
     // Each token is due for renewal as soon as it is issued.
-    let Some(scene) = Scene::start_with(1, &url, 8)? else { return Ok(()) };
+    let scene = Scene::start_with(1, &url, 8)?;
     let _nginx = nginx(&scene, port)?;
     let sign_in = || {
         let mut browser = Browser::start();

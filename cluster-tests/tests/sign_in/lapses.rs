@@ -43,8 +43,9 @@ fn extend(scene: &Scene, token: &str, lease: &Value, status: u16) -> anyhow::Res
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn an_expired_token_makes_a_handlers_calls_only_while_it_holds_a_lease() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     let (lease, expired, orders) = (lease(&scene)?, scene.token(-120)?, json!({ "queue": "orders" }));
     let send = json!({ "enqueue": [{ "queue": "payments", "message": { "body": "b25l" } }] });
     let handle = |status: u16| {
@@ -76,8 +77,9 @@ fn an_expired_token_makes_a_handlers_calls_only_while_it_holds_a_lease() -> anyh
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn a_handlers_calls_work_with_another_token_on_every_node_and_after_a_restart() -> anyhow::Result<()> {
-    let Some(mut scene) = Scene::start_with(3, "http://127.0.0.1/unused", 3_600)? else { return Ok(()) };
+    let mut scene = Scene::start_with(3, "http://127.0.0.1/unused", 3_600)?;
     let (first, second) = (lease(&scene)?, lease(&scene)?);
     let send = |scene: &Scene, caller: &str, node: usize| -> anyhow::Result<String> {
         let mut rail = scene.command("msg send payments one")?;
@@ -101,8 +103,9 @@ fn a_handlers_calls_work_with_another_token_on_every_node_and_after_a_restart() 
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn a_receive_makes_a_holder_only_if_it_brings_messages() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     scene.rail(&scene.token(3_600)?, "msg send orders espresso")?;
     let (working, idle) = (scene.token(10)?, scene.token_of("idle", 11)?);
     for token in [&working, &idle] {
@@ -114,8 +117,9 @@ fn a_receive_makes_a_holder_only_if_it_brings_messages() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn an_expired_token_finishes_its_work_and_begins_none() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     let (lease, expired) = (lease(&scene)?, scene.token(-120)?);
     // The lease counts for this other caller, so `expired` holds none.
     extend(&scene, &scene.token_of("other", -300)?, &lease, 200)?;
@@ -145,9 +149,10 @@ fn an_expired_token_finishes_its_work_and_begins_none() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js"]
 async fn a_new_key_is_an_outage_until_it_is_fetched_and_tokens_of_the_old_one_finish_their_work() -> anyhow::Result<()>
 {
-    let Some(mut scene) = Scene::start()? else { return Ok(()) };
+    let mut scene = Scene::start()?;
     let (lease, old, unseen) = (lease(&scene)?, scene.token(3_600)?, scene.token(7_200)?);
     let idle = scene.token_of("idle", 3_600)?;
     scene.rail(&old, "queue ls")?;
@@ -189,8 +194,9 @@ async fn a_new_key_is_an_outage_until_it_is_fetched_and_tokens_of_the_old_one_fi
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js"]
 async fn a_lock_out_ends_the_calls_the_streams_and_the_grace_of_one_person() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     let of = |changes: Value| scene.mint(&json!({ "alg": "RS256" }), &changes);
     let (lease, ann, expired) = (lease(&scene)?, scene.token(3_600)?, scene.token(-1)?);
     extend(&scene, &expired, &lease, 200)?;

@@ -30,9 +30,10 @@ fn log_in(scene: &Scene, login: &str) -> anyhow::Result<Value> {
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn a_person_signs_in_once_and_commands_renew_the_token_by_turns() -> anyhow::Result<()> {
     // Each token is due for renewal as soon as it is issued.
-    let Some(scene) = Scene::start_with(1, "http://127.0.0.1/unused", 10)? else { return Ok(()) };
+    let scene = Scene::start_with(1, "http://127.0.0.1/unused", 10)?;
     let rail = |line: &str| printed(scene.command(line)?.output()?);
     is_refused(rail("queue ls"), "sign in with `rail login`");
     is_refused(log_in(&scene, "bob").map(|card| card.to_string()), "has none of them");
@@ -69,8 +70,9 @@ fn a_person_signs_in_once_and_commands_renew_the_token_by_turns() -> anyhow::Res
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn a_refused_sign_in_is_renewed_once_by_all_commands_together() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     let rail = |line: &str| printed(scene.command(line)?.output()?);
     let card = log_in(&scene, "ann")?;
     let file = card["file"].as_str().context("expected a file")?;
@@ -103,9 +105,10 @@ fn a_refused_sign_in_is_renewed_once_by_all_commands_together() -> anyhow::Resul
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn a_token_of_another_client_neither_renews_nor_begins_a_sign_in() -> anyhow::Result<()> {
     // Each token is due for renewal as soon as it is issued.
-    let Some(scene) = Scene::start_with(1, "http://127.0.0.1/unused", 10)? else { return Ok(()) };
+    let scene = Scene::start_with(1, "http://127.0.0.1/unused", 10)?;
     let rail = |line: &str| printed(scene.command(line)?.output()?);
     scene.control("azp", &json!("ticketrail-cli"))?;
     log_in(&scene, "ann")?;
@@ -118,8 +121,9 @@ fn a_token_of_another_client_neither_renews_nor_begins_a_sign_in() -> anyhow::Re
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn a_handlers_command_tries_the_saved_token_first() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     let card = log_in(&scene, "ann")?;
     let file = card["file"].as_str().context("expected a file")?;
     let valid = scene.token(3_600)?;
@@ -145,8 +149,9 @@ fn a_handlers_command_tries_the_saved_token_first() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn a_running_command_renews_long_before_the_expiry() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     let card = log_in(&scene, "ann")?;
     let file = card["file"].as_str().context("expected a file")?;
     let mut saved: Value = serde_json::from_slice(&fs::read(file)?)?;

@@ -13,8 +13,9 @@ use tokio::time::timeout;
 use crate::scene::{Running, Scene, is_refused, printed};
 
 #[test]
+#[ignore = "needs Node.js"]
 fn a_handlers_wait_for_a_replaced_key_outlasts_a_silent_node() -> anyhow::Result<()> {
-    let Some(mut scene) = Scene::start()? else { return Ok(()) };
+    let mut scene = Scene::start()?;
     let (valid, other) = (scene.token(3_600)?, scene.token(7_200)?);
     scene.rail(&valid, "queue ls")?;
     let ((signed, _), (_, signature)) = valid.rsplit_once('.').zip(other.rsplit_once('.')).context("expected JWTs")?;
@@ -34,8 +35,9 @@ fn a_handlers_wait_for_a_replaced_key_outlasts_a_silent_node() -> anyhow::Result
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn only_the_command_of_a_handler_waits_for_its_key() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     scene.rail(&scene.token(3_600)?, "queue ls")?;
     let mut send = scene.command("msg send orders espresso")?;
     send.env("TICKETRAIL_TOKEN_FILE", scene.path("token"));
@@ -55,8 +57,9 @@ fn only_the_command_of_a_handler_waits_for_its_key() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Node.js"]
 async fn the_previous_token_serves_while_a_key_is_unpublished() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     scene.replace("token", &scene.token(3_600)?)?;
     let client = Client::builder().addresses([scene.address()]).token_file(scene.path("token")).connect()?;
     client.queue("orders").send("espresso").await?;
@@ -69,8 +72,9 @@ async fn the_previous_token_serves_while_a_key_is_unpublished() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Node.js"]
 async fn a_consumer_and_singletons_outlast_an_expired_token() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     let valid = scene.token(3_600)?;
     scene.rail(&valid, "msg send orders espresso")?;
     scene.replace("token", &scene.token(10)?)?;

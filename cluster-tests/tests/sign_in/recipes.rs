@@ -146,31 +146,37 @@ fn follow(provider: &str, caller: &str) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn keycloak() -> anyhow::Result<()> {
     follow("Keycloak", "company:ann")
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn entra_id() -> anyhow::Result<()> {
     follow("Entra ID", "company:ann@shop.example")
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn okta() -> anyhow::Result<()> {
     follow("Okta", "company:ann@shop.example")
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn google() -> anyhow::Result<()> {
     follow("Google", "company:ann@shop.example")
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn auth0() -> anyhow::Result<()> {
     follow("Auth0", "company:ann@shop.example")
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn cognito() -> anyhow::Result<()> {
     follow("Cognito", "company:ann")
 }

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use ticketrail_browser::Browser;
 use ticketrail_cluster_tests::cluster::Cluster;
+use ticketrail_cluster_tests::paths::{installed, repository};
 use ticketrail_cluster_tests::server::rail;
 
 /// The fixed token of `chief`, whose hash is in the access file.
@@ -60,18 +61,13 @@ pub(crate) struct Scene {
 
 impl Scene {
     /// One node, and tokens that last an hour.
-    pub(crate) fn start() -> anyhow::Result<Option<Self>> {
+    pub(crate) fn start() -> anyhow::Result<Self> {
         Self::start_with(1, "http://127.0.0.1/unused", 3_600)
     }
 
-    /// `None`: the provider is not installed, and the test is reported as skipped.
-    pub(crate) fn start_with(nodes: u8, console_url: &str, token_seconds: u32) -> anyhow::Result<Option<Self>> {
-        let Some(packages) = std::env::var_os("TICKETRAIL_TEST_NODE") else {
-            println!("skipped: needs packages that `cargo xtask test` installs and names in TICKETRAIL_TEST_NODE");
-            return Ok(None);
-        };
+    pub(crate) fn start_with(nodes: u8, console_url: &str, token_seconds: u32) -> anyhow::Result<Self> {
         let mut node = Command::new("node");
-        node.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/sign_in/provider.mjs")).arg(packages);
+        node.arg(repository("cluster-tests/tests/sign_in/provider.mjs")).arg(installed("node")?);
         node.args([format!("{console_url}/sign-in/callback"), token_seconds.to_string()]);
         let mut provider = Running(node.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?);
         let issuer = BufReader::new(provider.0.stdout.as_mut().context("expected a pipe")?).lines().next();
@@ -85,7 +81,7 @@ impl Scene {
             ["--access-file", &access, "--console", "true", "--console-url", console_url, "--log-level", "debug"];
         let mut cluster = Cluster::of(nodes, &flags)?;
         cluster.start_all()?;
-        Ok(Some(Self { cluster, issuer, _provider: provider, dir }))
+        Ok(Self { cluster, issuer, _provider: provider, dir })
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {

@@ -67,8 +67,9 @@ fn cookie_sizes(scene: &Scene) -> anyhow::Result<Vec<usize>> {
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn a_session_is_opened_renewed_and_ended_once_for_all_nodes() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start_with(3, URL, 3_600)? else { return Ok(()) };
+    let scene = Scene::start_with(3, URL, 3_600)?;
     let callback = begin(&scene)?;
     for node in [1, 1, 2] {
         assert!(get(&scene, node, &callback, &[])?.contains("set-cookie: ticketrail-session="));
@@ -107,8 +108,9 @@ fn a_session_is_opened_renewed_and_ended_once_for_all_nodes() -> anyhow::Result<
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn cookies_with_an_expired_token_move_into_one_record() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start_with(1, URL, 3_600)? else { return Ok(()) };
+    let scene = Scene::start_with(1, URL, 3_600)?;
     fs::write(scene.path("jar"), "")?;
     let token = scene.token(-3_600)?;
     let moves = |token: &str, refresh_token: &str| {
@@ -126,8 +128,9 @@ fn cookies_with_an_expired_token_move_into_one_record() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn missing_keys_are_an_outage_and_a_refusal_forces_one_renewal() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start_with(1, URL, 3_600)? else { return Ok(()) };
+    let scene = Scene::start_with(1, URL, 3_600)?;
     scene.control("fail", &json!("/jwks"))?;
     scene.control("rotate", &json!({}))?;
     sign_in(&scene)?;
@@ -144,9 +147,10 @@ fn missing_keys_are_an_outage_and_a_refusal_forces_one_renewal() -> anyhow::Resu
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn a_graceful_stop_finishes_a_renewal() -> anyhow::Result<()> {
     // So short a token is renewed by each request.
-    let Some(mut scene) = Scene::start_with(3, URL, 15)? else { return Ok(()) };
+    let mut scene = Scene::start_with(3, URL, 15)?;
     sign_in(&scene)?;
     scene.control("hold", &json!({}))?;
     let _click = Running(curl(&scene, 1, "/queues").stdout(Stdio::null()).spawn()?);
@@ -161,8 +165,9 @@ fn a_graceful_stop_finishes_a_renewal() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn without_a_quorum_a_session_goes_on_and_a_new_one_has_a_small_cookie() -> anyhow::Result<()> {
-    let Some(mut scene) = Scene::start_with(3, URL, 3_600)? else { return Ok(()) };
+    let mut scene = Scene::start_with(3, URL, 3_600)?;
     sign_in(&scene)?;
     until_shown(&scene, 0, NAME)?;
     (1..3).try_for_each(|node| scene.cluster.nodes[node].server.kill_9())?;
@@ -178,8 +183,9 @@ fn without_a_quorum_a_session_goes_on_and_a_new_one_has_a_small_cookie() -> anyh
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn without_a_quorum_the_cookie_carries_small_tokens_until_they_have_a_record() -> anyhow::Result<()> {
-    let Some(mut scene) = Scene::start_with(3, URL, 3_600)? else { return Ok(()) };
+    let mut scene = Scene::start_with(3, URL, 3_600)?;
     scene.control("few-groups", &json!({}))?;
     sign_in(&scene)?;
     assert_eq!(cookie_sizes(&scene)?, [43]);
@@ -201,8 +207,9 @@ fn without_a_quorum_the_cookie_carries_small_tokens_until_they_have_a_record() -
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn a_starting_node_leaves_a_sign_in_to_the_others() -> anyhow::Result<()> {
-    let Some(mut scene) = Scene::start_with(3, URL, 3_600)? else { return Ok(()) };
+    let mut scene = Scene::start_with(3, URL, 3_600)?;
     let callback = begin(&scene)?;
     (0..3).try_for_each(|node| scene.cluster.nodes[node].server.kill_9())?;
     // With an empty disk, it waits for its peers.
@@ -215,8 +222,9 @@ fn a_starting_node_leaves_a_sign_in_to_the_others() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn the_end_of_an_unknown_session_is_not_confirmed() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start_with(1, URL, 3_600)? else { return Ok(()) };
+    let scene = Scene::start_with(1, URL, 3_600)?;
     fs::write(scene.path("jar"), "")?;
     let cookie = format!("cookie: ticketrail-session={}", "A".repeat(43));
     let args = ["--data", "", "--header", "sec-fetch-site: same-origin", "--header", &cookie];
@@ -226,8 +234,9 @@ fn the_end_of_an_unknown_session_is_not_confirmed() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn a_session_outlasts_an_error_of_the_token_endpoint() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start_with(1, URL, 10)? else { return Ok(()) };
+    let scene = Scene::start_with(1, URL, 10)?;
     sign_in(&scene)?;
     scene.control("fail", &json!("/token"))?;
     until_shown(&scene, 0, "ticketrail-outage: provider")?;

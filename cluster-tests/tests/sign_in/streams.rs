@@ -32,8 +32,9 @@ async fn expires<T>(mut answers: Streaming<T>) -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js"]
 async fn idle_streams_and_a_long_poll_end_when_their_token_does() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     let mut queues = QueueServiceClient::connect(scene.address()).await?;
     let mut singletons = SingletonServiceClient::connect(scene.address()).await?;
     let token = scene.token(SECONDS)?;
@@ -59,8 +60,9 @@ async fn idle_streams_and_a_long_poll_end_when_their_token_does() -> anyhow::Res
 
 /// As with a projected token of Kubernetes, whose file is replaced before it expires.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Node.js"]
 async fn a_producer_and_a_worker_outlive_their_tokens_and_lose_nothing() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     let renew = || scene.replace("token", &scene.token(SECONDS)?);
     renew()?;
     let mut work = scene.command("work orders")?;

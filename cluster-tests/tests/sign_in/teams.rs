@@ -99,10 +99,11 @@ fn sees_only_its_own(browser: &mut Browser, url: &str, prefix: &str, foreign: &[
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn each_team_sees_its_own_console_and_the_engineer_on_call_sees_all_trouble() -> anyhow::Result<()> {
     let port = ports::free()?;
     let url = format!("http://127.0.0.1:{port}/ticketrail");
-    let Some(scene) = Scene::start_with(3, &url, 3_600)? else { return Ok(()) };
+    let scene = Scene::start_with(3, &url, 3_600)?;
     let _nginx = nginx(&scene, port)?;
     admit_teams(&scene)?;
     let runtime = tokio::runtime::Runtime::new()?;

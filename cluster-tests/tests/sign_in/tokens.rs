@@ -18,8 +18,9 @@ pub(crate) fn post(scene: &Scene, token: &str, method: &str, body: &Value) -> an
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn claims_give_permissions_and_the_audit_log_names_the_person() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     for header in [
         json!({ "alg": "RS256" }),
         json!({ "alg": "PS256" }),
@@ -51,8 +52,9 @@ fn claims_give_permissions_and_the_audit_log_names_the_person() -> anyhow::Resul
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn each_wrong_token_is_refused_with_its_cause_and_no_part_of_it_is_logged() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     let with = |changes: Value| scene.mint(&json!({ "alg": "RS256" }), &changes);
     let signed = |header: Value| scene.mint(&header, &json!({}));
     let (valid, other) = (scene.token(3_600)?, with(json!({ "email": "planted@shop.example" }))?);
@@ -96,8 +98,9 @@ fn each_wrong_token_is_refused_with_its_cause_and_no_part_of_it_is_logged() -> a
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn another_application_acts_for_a_person_only_with_a_listed_audience() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     let with = |changes: Value| scene.mint(&json!({ "alg": "RS256" }), &changes);
     let console = |token: &str| {
         let url = format!("http://{}/unused/queues", scene.cluster.node(0)?.http_address());
@@ -142,8 +145,9 @@ fn another_application_acts_for_a_person_only_with_a_listed_audience() -> anyhow
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn an_identity_that_names_another_application_gives_it_only_its_own_rights() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     let of =
         |client: &str| scene.mint(&json!({ "alg": "RS256" }), &json!({ "aud": "ticketrail-console", "azp": client }));
     scene.rail(&of("ticketrail-console")?, "msg send parcels espresso")?;
@@ -161,8 +165,9 @@ fn an_identity_that_names_another_application_gives_it_only_its_own_rights() -> 
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn keys_rotate_and_outlast_an_outage_of_the_provider_and_a_restart() -> anyhow::Result<()> {
-    let Some(mut scene) = Scene::start()? else { return Ok(()) };
+    let mut scene = Scene::start()?;
     let old = scene.token(3_600)?;
     scene.rail(&old, "queue ls")?;
     scene.control("rotate", &json!({}))?;
@@ -187,8 +192,9 @@ fn keys_rotate_and_outlast_an_outage_of_the_provider_and_a_restart() -> anyhow::
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn a_token_without_an_audience_needs_a_listed_client_that_acts_for_itself() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     let list = |audience: Value, subject: &str| {
         let claims = json!({ "aud": audience, "client_id": "ticketrail", "sub": subject, "scope": "a" });
         scene.rail(&scene.mint(&json!({ "alg": "RS256" }), &claims)?, "queue ls")
@@ -200,8 +206,9 @@ fn a_token_without_an_audience_needs_a_listed_client_that_acts_for_itself() -> a
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn many_groups_fit_and_too_many_are_named_as_the_cause() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     scene.rail(FIXED, "queue create parcels")?;
     let page = format!("http://{}/unused/queues", scene.cluster.node(0)?.http_address());
     for (count, expected) in [(1_200, "parcels"), (1_400, "at most 65536 bytes")] {
@@ -224,8 +231,9 @@ fn many_groups_fit_and_too_many_are_named_as_the_cause() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs Node.js"]
 fn an_operator_learns_why_a_token_is_accepted_or_not() -> anyhow::Result<()> {
-    let Some(scene) = Scene::start()? else { return Ok(()) };
+    let scene = Scene::start()?;
     let explain = |token: &str| {
         scene.replace("token", token)?;
         let mut command = scene.command("access explain -o json --access-file")?;

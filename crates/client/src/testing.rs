@@ -63,13 +63,25 @@ pub struct Server {
     dir: TempDir,
 }
 
+fn program() -> PathBuf {
+    std::env::var_os("TICKETRAIL_TEST_RAIL_BIN").map_or_else(|| PathBuf::from("rail"), PathBuf::from)
+}
+
 impl Server {
     /// Starts one node with an empty directory, and waits until it is ready, at most 30 s.
     ///
     /// # Errors
     /// If there is no program, or if the server does not get ready; then the error has its log.
     pub async fn start() -> Result<Self, StartError> {
-        Self::start_with(&[]).await
+        Self::start_with(program(), &[]).await
+    }
+
+    /// As [`Server::start`], with the `rail` at this path.
+    ///
+    /// # Errors
+    /// As for [`Server::start`].
+    pub async fn start_program(program: impl Into<PathBuf>) -> Result<Self, StartError> {
+        Self::start_with(program.into(), &[]).await
     }
 
     /// As [`Server::start`], and the node runs the [outbox](crate::outbox) relay for this PostgreSQL database. It creates the outbox if
@@ -78,11 +90,10 @@ impl Server {
     /// # Errors
     /// Also if the database does not answer, or its outbox belongs to a node that is not for tests.
     pub async fn start_with_database(url: &str) -> Result<Self, StartError> {
-        Self::start_with(&["--database-url", url]).await
+        Self::start_with(program(), &["--database-url", url]).await
     }
 
-    async fn start_with(arguments: &[&str]) -> Result<Self, StartError> {
-        let program = std::env::var_os("TICKETRAIL_TEST_RAIL_BIN").map_or_else(|| PathBuf::from("rail"), PathBuf::from);
+    async fn start_with(program: PathBuf, arguments: &[&str]) -> Result<Self, StartError> {
         let not_run = |error| StartError::NotRun { program: program.clone(), error };
         let dir = tempfile::Builder::new().prefix("ticketrail-test-").tempdir().map_err(not_run)?;
         let log = File::create(dir.path().join("server.log")).map_err(not_run)?;

@@ -195,6 +195,7 @@ const OLD: &str = "
 ";
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_connection_comes_to_what_it_comes_to_for_psql() {
     let mut bench = Bench::start().await;
     bench.compare(WITHOUT_TLS).await;

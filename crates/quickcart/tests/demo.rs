@@ -8,7 +8,7 @@ use serde_json::Value;
 /// Runs `quickcart`, which must succeed and leave no files. Returns its report, and what it said meanwhile.
 fn run(line: &str) -> (Value, String) {
     let rail = std::env::var_os("TICKETRAIL_TEST_RAIL_BIN")
-        .expect("expected the path of a built `rail` in TICKETRAIL_TEST_RAIL_BIN; run `cargo xtask test`");
+        .expect("TICKETRAIL_TEST_RAIL_BIN names a built `rail`, as under `cargo xtask ignored`");
     let temp = tempfile::tempdir().expect("a directory");
     let output = Command::new(env!("CARGO_BIN_EXE_quickcart"))
         .args(line.split(' '))
@@ -25,6 +25,7 @@ fn run(line: &str) -> (Value, String) {
 }
 
 #[test]
+#[ignore = "needs the program rail"]
 fn a_small_demo_breaks_no_rule_and_leaves_nothing() {
     let (report, said) = run("demo --orders 500 --rate 15 --gateway-pause 3s --courier-shortage 9s");
     assert_eq!(report["accepted"], 500, "{report}");
@@ -47,6 +48,7 @@ fn a_small_demo_breaks_no_rule_and_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "needs the program rail"]
 fn a_thousand_running_orders_are_mended_while_leaders_die() {
     let (report, _) = run("mend");
     let count = |key: &str| report[key].as_u64().expect("a count");

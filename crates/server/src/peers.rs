@@ -163,6 +163,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs openssl"]
     async fn a_renewed_certificate_counts_and_a_broken_one_changes_nothing() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path();
@@ -181,6 +182,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs openssl"]
     async fn the_authority_of_the_clients_makes_no_nodes() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path();

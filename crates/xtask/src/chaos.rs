@@ -20,9 +20,10 @@ pub(crate) fn drills(workspace: &Workspace) -> Result<Command, String> {
     let rail = workspace.build_rail(Profile::Dev)?;
     let chaos = workspace.build_as_for_tests("chaos", &[])?;
     let mut command = Command::new(chaos);
-    // The drill `region` finds QuickCart beside `rail`. It and `buckets` fail by themselves without an S3 server.
+    // The drill `region` finds QuickCart beside `rail`. It and `buckets` need an S3 server.
     workspace.build_as_for_tests("quickcart", &[])?;
-    command.envs(packages::programs(workspace).inspect_err(|problem| eprintln!("{problem}")));
+    packages::conda(workspace)?;
+    packages::expose(workspace, &mut command);
     command.arg("--rail").arg(rail).arg("--dir").arg(dir);
     Ok(command)
 }

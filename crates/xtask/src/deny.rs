@@ -1,14 +1,13 @@
 //! `cargo xtask deny`: the rules of `deny.toml` for dependencies.
 
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
 use crate::packages;
-use crate::workspace::{Workspace, succeeds, without_our_manifest};
+use crate::workspace::{Workspace, succeeds};
 
 /// The help text.
 pub(crate) const USAGE: &str = "\
-Checks the licences and sources of the Rust dependencies, and that none is banned, by the rules in deny.toml. It
-installs cargo-deny from conda-forge unless it is on PATH.
+Checks the licences and sources of the Rust dependencies, and that none is banned, by the rules in deny.toml.
 
   --advisories  also checks for security advisories and yanked versions, which needs the network
 ";
@@ -29,7 +28,5 @@ pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
 }
 
 fn deny(workspace: &Workspace, args: &[&str]) -> Result<(), String> {
-    let mut command = Command::new(packages::program(workspace, "cargo-deny")?);
-    without_our_manifest(&mut command);
-    succeeds(command.arg("--locked").args(args).current_dir(workspace.root()))
+    succeeds(workspace.command(packages::program(workspace, "cargo-deny")?).arg("--locked").args(args))
 }

@@ -1,172 +1,118 @@
-//! `cargo xtask test` and `cargo xtask ci`: which steps run, and which of them side by side (ADR 0049).
+//! `cargo xtask ci`: which steps the gate runs, and which of them side by side (ADR 0049).
 //!
 //! ```text
-//! build ─┬─ tests that wait ───────┬─ the SDKs' unit tests ─┬─ conformance
-//!        ├┄ SDKs: lints, build ┄┄┄┄┴─ baselines ────────────┤
-//!        ├┄ tests that compute ┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┤
-//!        └┄ doc tests, lints ┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┘      ┄ at the lowest priority
+//! ┬─ cargo xtask test: build ─┬─ run ─ ignored tests ─┬─ the SDKs' unit tests ─ baselines ─┬─ conformance
+//! ├─ install the tools ───────┴┄ lints ┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄│┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┘
+//! └┄ SDKs: lints, build ┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┘                 ┄ at the lowest priority
 //! ```
 
-mod lints;
-mod sdk_tests;
-
-use std::collections::BTreeMap;
 use std::process::ExitCode;
+use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, ScopedJoinHandle};
 
-use self::sdk_tests::SdkTests;
-use crate::inputs::{Checkout, XTASK};
-use crate::passes::{self, Due, Passes};
+use crate::ignored::{GATE_TOOLS, Suite};
 use crate::report::Report;
-use crate::sdks::{self, Sdk, Sdks};
-use crate::suite::{Program, Suite, doc_tests, may_be_empty};
-use crate::workspace::{Lock, Workspace};
+use crate::sdks::{self, Ran, Sdk, Sdks};
+use crate::workspace::Workspace;
+use crate::{arrows, baselines, deny, dist, lint, packages, sim, site, tidy};
 
-/// The help text of both commands.
+/// The help text.
 pub(crate) const USAGE: &str = "\
-`test` sets the machine up, and runs the tests of every crate with cargo-nextest, the doc tests, the unit tests of the
-SDKs in sdks/, and the conformance suite. `ci` also runs cargo fmt --check, arrows, tidy, lint, deny, site, baselines,
-clippy, rustdoc, a build of the command line alone and of the storage without RocksDB, and checks the SDK's packages
-and the notices. Warnings are errors.
+Runs `cargo xtask test`, and then the rest: the ignored tests, the unit tests of the SDKs in sdks/, and the conformance
+suite. Beside them it runs cargo fmt --check, arrows, tidy, clippy, rustdoc, lint, deny, site and baselines, and checks
+the SDK's packages, the notices, and the builds without RocksDB. Warnings are errors. It needs root.
 
-A step that fails counts as one failure, and the others still run. Both commands end with the time of each step and of
-the slowest tests, and the line `N passed, N failed`. A test that needs root and has none prints `skipped: needs root`;
-with CI=true a skip is a failure.
-
-A step that has passed on this machine with the same inputs does not run again, and prints `unchanged: STEP`.
-
-  --all  runs those steps too
+A step that fails counts as one failure, and the others still run. It ends with the time of each step and of the
+slowest tests, and the line `N passed, N failed`.
 ";
 
-/// The test programs that read no real clock, so they can run in the time that the others leave.
-const COMPUTE: [&str; 7] = [
-    "ticketrail-sim::seeds",
-    "ticketrail-core::rules",
-    "ticketrail-core::language",
-    "ticketrail-core",
-    "ticketrail-history::generated",
-    "ticketrail-history::checks",
-    "ticketrail-audit::model",
-];
-
-/// Which command runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Scope {
-    Tests,
-    TestsAndLints,
-}
-
-/// Runs every step that is due, even if another has failed, and prints the summary line.
-pub(crate) fn run(workspace: &Workspace, scope: Scope, args: &[String]) -> Result<ExitCode, String> {
-    let all = match args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => false,
-        ["--all"] => true,
-        ["-h" | "--help"] => {
-            print!("{USAGE}");
-            return Ok(ExitCode::SUCCESS);
-        }
-        _ => {
-            eprintln!("expected `--all` or no argument, but got `{}`", args.join(" "));
-            return Ok(ExitCode::from(crate::EXIT_USAGE));
-        }
-    };
-    let _lock = workspace.lock(Lock::Exclusive)?;
-    let checkout =
-        Checkout::read(&workspace.metadata()?).inspect_err(|problem| eprintln!("every step runs: {problem}"));
-    checkout.iter().for_each(Checkout::refresh_file_times);
-    let mut passes = Passes::open(workspace.target(), checkout.ok(), passes::machine(std::env::vars_os()), all)?;
-    let with_lints = scope == Scope::TestsAndLints;
-
+/// Runs every step, even if another has failed, and prints the summary line.
+pub(crate) fn run(workspace: &Workspace) -> ExitCode {
     let mut report = Report::default();
     let sdks = &Sdks::prepare(workspace, &Sdk::ALL, &mut report);
-    let mut suite = Suite::build(workspace, &["--workspace", "--tests"].map(str::to_owned), &mut report);
-    let rail = suite.as_mut().and_then(|suite| suite.provide_rail(&mut report));
-    let (Some(suite), Some(rail)) = (&suite, &rail) else {
-        if with_lints {
-            lints::of_workspace(workspace, &mut report);
-        }
-        return Ok(report.finish());
-    };
-    passes.watch(&suite.started);
-    let passes = &passes;
-    let sdk_tests = SdkTests::due(sdks, passes, &mut report);
-    let built = thread::scope(|threads| {
-        let computing = threads.spawn(|| at_lowest_priority(|report| run_programs(suite, true, passes, report)));
-        let compiling = threads.spawn(|| {
-            at_lowest_priority(|report| {
-                if sdk_tests.has_conformance() {
-                    sdks::build_conformance(sdks, rail, report);
-                }
-                run_doc_tests(workspace, passes, report);
-                if with_lints {
-                    lints::of_workspace(workspace, report);
-                    lints::rustdoc(workspace, passes, report);
-                }
-            })
-        });
+    thread::scope(|threads| {
+        let (tests_are_built, wait_for_build) = channel();
+        let testing = threads.spawn(|| reported(|report| readme_tests(workspace, tests_are_built, report)));
         let building = threads.spawn(|| {
             at_lowest_priority(|report| {
-                if with_lints {
-                    lints::of_sdks(workspace, sdks, passes, report);
-                }
-                sdk_tests.build(sdks, report)
+                let mut built = sdks.clone();
+                built.lint(report);
+                built.build(report);
+                built
             })
         });
-        run_programs(suite, false, passes, &mut report);
-        let built = join(building, &mut report);
-        let comparing = threads.spawn(|| {
-            let mut report = Report::default();
-            if with_lints {
-                lints::baselines(workspace, passes, &mut report);
-            }
-            ((), report)
-        });
-        sdk_tests.run_unit_tests(&built, rail, passes, &mut report);
-        join(comparing, &mut report);
-        join(computing, &mut report);
-        join(compiling, &mut report);
-        built
-    });
-    sdk_tests.run_conformance(&built, rail, passes, &mut report);
-    report.step("one build", || passes.check_programs());
-    Ok(report.finish())
-}
-
-/// Runs the test programs that are due: those that `compute`, or the others.
-fn run_programs(suite: &Suite<'_>, compute: bool, passes: &Passes, report: &mut Report) {
-    let mut due: BTreeMap<&Program, Option<Due>> = BTreeMap::new();
-    for program in suite.programs.iter().filter(|program| COMPUTE.contains(&program.id.as_str()) == compute) {
-        // This program's tests check the rules for skipping against the whole tree, so they always run.
-        if program.package() == XTASK {
-            due.insert(program, None);
-        } else if let Some(step) = passes.due(&program.id, |of| of.of_tests(program.package(), program.test()), report)
-        {
-            due.insert(program, Some(step));
+        for part in GATE_TOOLS {
+            report.step(&format!("install {part}"), || packages::install(workspace, part));
         }
-    }
-    let (step, profile) = if compute { ("tests that compute", "compute") } else { ("tests that wait", "default") };
-    let passed = suite.run(step, profile, &Vec::from_iter(due.keys().copied()), may_be_empty, report);
-    passed.into_iter().filter_map(|program| due[program].as_ref()).for_each(|step| passes.record(step));
+        // Only one cargo can build at a time, and the tests go first. An error means that they have ended.
+        let _ = wait_for_build.recv();
+        let suite = Suite::build(workspace, &mut report);
+        let rail = suite.as_ref().map(|suite| suite.rail.clone());
+        let linting = threads.spawn(move || {
+            at_lowest_priority(|report| {
+                rail.inspect(|rail| sdks::build_conformance(sdks, rail, report));
+                lints(workspace, report);
+            })
+        });
+        join(testing, &mut report);
+        suite.iter().for_each(|suite| suite.run("ignored tests", "gate", |_| {}, &mut report));
+        let built = join(building, &mut report);
+        suite.iter().for_each(|suite| built.test(&suite.rail, &mut report));
+        baselines::check(workspace, sdks, &mut report);
+        join(linting, &mut report);
+        suite.iter().for_each(|suite| sdks::add_conformance(&built, &suite.rail, true, &mut report));
+    });
+    report.finish()
 }
 
-fn run_doc_tests(workspace: &Workspace, passes: &Passes, report: &mut Report) {
-    let inputs =
-        |checkout: &Checkout| checkout.packages().flat_map(|package| checkout.of_tests(package, None)).collect();
-    if let Some(due) = passes.due("doc tests", inputs, report)
-        && report.tests("doc tests", || doc_tests::run(workspace))
-    {
-        passes.record(&due);
-    }
+/// Runs the README's test command, and sends to `built` once its first test program starts.
+fn readme_tests(workspace: &Workspace, built: Sender<()>, report: &mut Report) {
+    let mut command = workspace.cargo("xtask");
+    command.arg("test");
+    let show = |line: &str| {
+        println!("{line}");
+        if line.starts_with("running ") {
+            // Only the first one is waited for.
+            let _ = built.send(());
+        }
+    };
+    report.tests("cargo xtask test", || Ok(Ran::of(command, show).tally()));
 }
 
-/// Runs `steps` with a report of their own, in the processor time that others leave. On Linux a priority belongs to a thread, and
-/// passes to the programs that the thread starts.
-fn at_lowest_priority<T>(steps: impl FnOnce(&mut Report) -> T) -> (T, Report) {
-    if let Err(error) = rustix::process::setpriority_process(None, 19) {
-        eprintln!("expected to lower the priority of a thread, but {error}");
-    }
+/// Checks the workspace and the pages.
+fn lints(workspace: &Workspace, report: &mut Report) {
+    report.quiet_command("format", workspace.cargo("fmt").args(["--all", "--check"]));
+    report.step("arrows", || arrows::check(workspace));
+    report.step("tidy", || tidy::check(workspace));
+    report.quiet_command("clippy", workspace.cargo_with_clippy("check").args(["--workspace", "--all-targets"]));
+    let mut doc = workspace.cargo_with_clippy("doc");
+    doc.args(["--workspace", "--no-deps"]).env("RUSTDOC", workspace.root().join(".cargo/rustdoc-check"));
+    report.quiet_command("rustdoc", &mut doc);
+    report.step("linters", || lint::check(workspace, |_| true));
+    report.step("simulation without RocksDB", || sim::is_lean(workspace));
+    report.step("packages of the SDK", || dist::sdk::check(workspace));
+    report.step("licences", || deny::check(workspace));
+    report.step("notices", || dist::notices::check(workspace));
+    // It must be possible to install the command line without a C++ compiler, and to build the simulation without RocksDB.
+    let lean = ["--no-default-features", "--package"];
+    report.quiet_command("rail without server", workspace.cargo("check").args(lean).arg("ticketrail"));
+    report.quiet_command("storage without RocksDB", workspace.cargo("check").args(lean).arg("ticketrail-storage"));
+    report.step("site", || site::check(workspace));
+}
+
+/// Runs `steps` with a report of their own.
+fn reported<T>(steps: impl FnOnce(&mut Report) -> T) -> (T, Report) {
     let mut report = Report::default();
     (steps(&mut report), report)
+}
+
+/// The same, in the processor time that others leave. On Linux a priority belongs to a thread, and passes to the programs that the
+/// thread starts.
+fn at_lowest_priority<T>(steps: impl FnOnce(&mut Report) -> T) -> (T, Report) {
+    if let Err(error) = rustix::process::setpriority_process(None, 19) {
+        eprintln!("cannot lower the priority of a thread: {error}");
+    }
+    reported(steps)
 }
 
 /// Waits for a thread, and adds its steps to `report`.

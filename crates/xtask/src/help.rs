@@ -1,12 +1,20 @@
 //! The commands and their help texts.
 
-use crate::setup::Purpose;
+/// What a command needs on this machine beside Rust. It is installed first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// What builds the server.
+    Build,
+    /// That, and Debian's packages for the ignored tests.
+    Test,
+}
 
 /// A command of `cargo xtask`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Command {
     Demo,
     Test,
+    Ignored,
     Check,
     Ci,
     Soak,
@@ -35,6 +43,7 @@ impl Command {
     pub(crate) const ALL: &[Command] = &[
         Command::Demo,
         Command::Test,
+        Command::Ignored,
         Command::Check,
         Command::Ci,
         Command::Soak,
@@ -68,6 +77,7 @@ impl Command {
         match self {
             Command::Demo => "demo",
             Command::Test => "test",
+            Command::Ignored => "ignored",
             Command::Check => "check",
             Command::Ci => "ci",
             Command::Soak => "soak",
@@ -96,8 +106,7 @@ impl Command {
     pub(crate) fn passes_arguments(self) -> bool {
         match self {
             Command::Demo
-            | Command::Test
-            | Command::Ci
+            | Command::Ignored
             | Command::Soak
             | Command::Sdks
             | Command::Screenshot
@@ -113,17 +122,28 @@ impl Command {
             | Command::Kubernetes
             | Command::Baselines
             | Command::Interop => true,
-            Command::Check | Command::Lint | Command::Arrows | Command::Tidy | Command::Site => false,
+            Command::Test
+            | Command::Ci
+            | Command::Check
+            | Command::Lint
+            | Command::Arrows
+            | Command::Tidy
+            | Command::Site => false,
         }
     }
 
     /// Why it needs more than Rust on this machine. The machine is checked first. `None`: it needs only Rust.
     pub(crate) fn purpose(self) -> Option<Purpose> {
         match self {
-            Command::Demo | Command::Screenshot | Command::Dist | Command::Bench => Some(Purpose::Build),
-            Command::Test
+            // The gate installs Debian's packages itself, beside its build.
+            Command::Demo
+            | Command::Test
             | Command::Check
             | Command::Ci
+            | Command::Screenshot
+            | Command::Dist
+            | Command::Bench => Some(Purpose::Build),
+            Command::Ignored
             | Command::Soak
             | Command::Chaos
             | Command::Upgrade
@@ -144,12 +164,6 @@ impl Command {
         }
     }
 
-    /// Whether it builds programs, and leaves it to `main` to lock the target folder.
-    pub(crate) fn shares_target(self) -> bool {
-        let locks_itself = matches!(self, Command::Test | Command::Ci | Command::Check);
-        !locks_itself && !matches!(self, Command::Arrows | Command::Tidy | Command::Site | Command::Deny)
-    }
-
     fn usage(self) -> &'static str {
         match self {
             Command::Demo => "demo [args] | demo queues [args]",
@@ -168,16 +182,22 @@ impl Command {
             Command::Kubernetes => "kubernetes [--rail PROGRAM] [STEP]...",
             Command::Interop => "interop [--times N] [--kill-leader 10s]",
             Command::Baselines => "baselines [record RELEASE]",
-            Command::Test => "test [--all]",
-            Command::Ci => "ci [--all]",
-            Command::Check | Command::Lint | Command::Arrows | Command::Tidy | Command::Site => self.name(),
+            Command::Ignored => "ignored [NAME]...",
+            Command::Test
+            | Command::Ci
+            | Command::Check
+            | Command::Lint
+            | Command::Arrows
+            | Command::Tidy
+            | Command::Site => self.name(),
         }
     }
 
     fn summary(self) -> &'static str {
         match self {
             Command::Demo => "real orders through a queue whose server is killed again and again",
-            Command::Test => "all tests, except those that have passed with the same inputs",
+            Command::Test => "the tests that need only Rust and a C++ compiler",
+            Command::Ignored => "the Rust tests that need PostgreSQL, a browser, other tools or root",
             Command::Check => "before each commit: the lints and quick tests of what has changed",
             Command::Ci => "the whole gate: lints, arrows, house rules, docs, all tests",
             Command::Soak => "the long campaigns, of which the gate runs a short form",
@@ -212,7 +232,9 @@ impl Command {
                  `cargo xtask demo --polyglot` also builds the SDKs, and runs workers in Go, Java, Python and TypeScript.\n\
                  Only that needs their toolchains; see `cargo xtask help sdks`.\n"
             }
-            Command::Test | Command::Ci => crate::gate::USAGE,
+            Command::Test => crate::test::USAGE,
+            Command::Ignored => crate::ignored::USAGE,
+            Command::Ci => crate::gate::USAGE,
             Command::Check => crate::check::USAGE,
             Command::Arrows => {
                 "Compares `cargo metadata` with the table in crates/xtask/src/arrows/table.rs, and the code with the rules\n\
@@ -220,14 +242,13 @@ impl Command {
                  replicated machine must do without. Exit 1 if anything breaks them.\n"
             }
             Command::Tidy => {
-                "File lengths, leftovers (todo!, dbg!, ignored tests, sleeps in tests), paths of one machine, trailing\n\
+                "File lengths, leftovers (todo!, dbg!, sleeps, tests ignored without a need), paths of one machine, trailing\n\
                  whitespace, .proto files outside proto/, unlisted pages and decision records, dead links in documents.\n\
                  Exit 1 if anything breaks a rule; a long file is named first as a warning.\n"
             }
             Command::Site => {
                 "Builds the site in the target folder with mdBook, and says where its first page is. docs/SUMMARY.md lists the\n\
-                 pages. If `mdbook` is not on PATH, this installs it there, from conda-forge.\n\
-                 Exit 1 if a link leads nowhere. To see changes as you write: `mdbook serve docs`.\n"
+                 pages. Exit 1 if a link leads nowhere. To see changes as you write: `mdbook serve docs`.\n"
             }
             Command::Bench => {
                 "Builds `rail` in the profile release-lto, which compiles RocksDB once more, and becomes `rail bench` with\n\
@@ -273,7 +294,7 @@ impl Command {
             Command::Deny => crate::deny::USAGE,
             Command::Lint => {
                 "Runs the usual linter of its language on each source file, and the usual type checker on those that are no\n\
-                 tests: ruff and mypy, ESLint and tsc, ShellCheck, actionlint. Installs them if there is such a file. Files\n\
+                 tests: ruff and mypy, ESLint and tsc, ShellCheck, actionlint. Files\n\
                  from before this check are listed in crates/xtask/src/lint/exempt.txt. A language without a linter is a failure.\n\
                  Each SDK in sdks/ checks the files in its own language, as `cargo xtask sdks lint` does.\n"
             }

@@ -1,10 +1,10 @@
 //! `cargo xtask interop`: clients of other projects against real servers. The tests are those of
-//! `cluster-tests/tests/interop`, which `cargo xtask test` runs in their short form: once, on one node.
+//! `cluster-tests/tests/interop`, which `cargo xtask ignored` runs in their short form: once, on one node.
 
 use std::process::{Command, ExitCode};
 
+use crate::ignored::Suite;
 use crate::report::Report;
-use crate::suite::Suite;
 use crate::workspace::Workspace;
 
 /// The help text.
@@ -114,16 +114,12 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
 /// Adds the runs that `args` ask for to `report`.
 pub(crate) fn add_runs(workspace: &Workspace, args: &[String], report: &mut Report) -> Result<(), String> {
     let options = Options::parse(args)?;
-    // With the whole workspace, everything is built with the same features as for `cargo xtask test`.
-    let selection = ["--workspace", "--test=interop"].map(str::to_owned);
-    if let Some(mut suite) = Suite::build(workspace, &selection, report)
-        && suite.provide_rail(report).is_some()
-    {
+    if let Some(suite) = Suite::with_all_tools(workspace, report) {
         for Part { name, filter, sizes } in options.parts() {
             let adjust = |command: &mut Command| {
-                command.args(filter).envs(sizes.iter().cloned());
+                command.arg("--filterset=binary(interop)").args(filter).envs(sizes.iter().cloned());
             };
-            suite.run(&format!("interop, {name}"), "long", &Vec::from_iter(&suite.programs), adjust, report);
+            suite.run(&format!("interop, {name}"), "long", adjust, report);
         }
     }
     Ok(())

@@ -44,7 +44,8 @@ pub(crate) fn prepare(workspace: &Workspace, args: &[String]) -> Result<Prepared
     let rail = rail.map_or_else(|| workspace.build_rail(Profile::Dev), Ok)?;
     let folder = workspace.target().join("kubernetes");
     fs::create_dir_all(&folder).map_err(|error| format!("expected to make {}, but {error}", folder.display()))?;
-    let (programs, archive) = (packages::kubernetes(workspace)?, folder.join("image.tar"));
+    let (programs, archive) =
+        ([packages::conda(workspace)?, packages::install(workspace, "kubernetes")?], folder.join("image.tar"));
     let notices = Notices::write(workspace, &folder.join("notices"))?;
     image::build(workspace, &rail, &notices, &archive, &folder.join("image.cdx.json"))?;
     let mut command = Command::new(program);
@@ -57,7 +58,7 @@ impl Prepared {
     pub(crate) fn add_to(self, report: &mut Report) {
         match self.0 {
             Some(mut command) => report.campaign("kubernetes", &mut command),
-            None => drop(report.tests("kubernetes", || Ok(Tally { skipped: 1, ..Tally::default() }))),
+            None => report.tests("kubernetes", || Ok(Tally { skipped: 1, ..Tally::default() })),
         }
     }
 }

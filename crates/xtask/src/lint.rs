@@ -1,6 +1,6 @@
 //! `cargo xtask lint`: the usual linter and type checker of each language but Rust, which has clippy.
 //!
-//! Linters read all files, type checkers those that are no tests. A tool is installed only if there is a file for it.
+//! Linters read all files, type checkers those that are no tests.
 //! An SDK in `sdks/` has its own settings and dependencies, so its `tasks lint` checks the files in its language.
 
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ impl Language {
     fn checks(self, workspace: &Workspace, files: &Files<'_>) -> Result<Vec<Command>, String> {
         let (mut linter, type_checker) = match self {
             Language::Python => {
-                let tools = packages::python_linters(workspace)?;
+                let tools = packages::conda(workspace)?.join("bin");
                 let (mut ruff, mut mypy) = (Command::new(tools.join("ruff")), Command::new(tools.join("mypy")));
                 ruff.args(["check", "--no-cache", "--quiet"]);
                 mypy.args(["--strict", "--ignore-missing-imports", "--follow-imports=silent", "--cache-dir"]);
@@ -70,20 +70,22 @@ impl Language {
                 (ruff, Some(mypy))
             }
             Language::JavaScript => {
-                let (folder, node) = packages::node_linters(workspace)?;
+                let folder = packages::install(workspace, "node-linters")?;
                 let (settings, modules) = (folder.join("eslint.config.mjs"), folder.join("node_modules"));
                 std::fs::write(&settings, ESLINT)
                     .map_err(|error| format!("expected to write {}, but {error}", settings.display()))?;
                 let [mut eslint, mut tsc] = ["eslint", "tsc"].map(|tool| Command::new(modules.join(".bin").join(tool)));
-                node.apply(&mut eslint);
-                node.apply(&mut tsc);
                 eslint.args(["--max-warnings", "0", "--config"]).arg(settings);
                 tsc.args(["--noEmit", "--strict", "--allowJs", "--checkJs", "--skipLibCheck", "--module", "nodenext"]);
                 tsc.args(["--types", "node", "--typeRoots"]).arg(modules.join("@types"));
                 (eslint, Some(tsc))
             }
-            Language::Shell => (Command::new("shellcheck"), None),
-            Language::Workflow => (Command::new(packages::program(workspace, "actionlint")?), None),
+            Language::Shell => (Command::new(packages::program(workspace, "shellcheck")?), None),
+            Language::Workflow => {
+                let mut actionlint = Command::new(packages::program(workspace, "actionlint")?);
+                actionlint.arg("-shellcheck").arg(packages::program(workspace, "shellcheck")?);
+                (actionlint, None)
+            }
             Language::Other => {
                 let files = files.all.join(", ");
                 return Err(format!(
@@ -231,7 +233,8 @@ mod tests {
     }
 
     #[test]
-    fn the_lock_file_names_no_host() {
+    fn the_lock_files_name_no_host() {
         assert!(!include_str!("lint/node/package-lock.json").contains("\"resolved\""));
+        assert!(!include_str!("../../../cluster-tests/interop/node/package-lock.json").contains("\"resolved\""));
     }
 }

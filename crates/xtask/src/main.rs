@@ -1,23 +1,21 @@
 //! The project's own commands, run as `cargo xtask <command>`. The parts:
 //!
 //! - [`help`]: the commands and their help texts;
-//! - [`setup`]: the programs and libraries that the commands need, and their installation;
+//! - [`setup`]: what a build needs, and its installation;
 //! - [`workspace`]: paths, and calls of cargo; [`report`]: the steps of a run, their times, and the summary;
-//! - [`demo`], [`gate`] (`test` and `ci`), [`check`], [`soak`], [`mod@bench`], [`check_history`], [`sim`], [`planted`],
+//! - [`demo`], [`mod@test`], [`ignored`], [`gate`] (`ci`), [`check`], [`soak`], [`mod@bench`], [`check_history`], [`sim`], [`planted`],
 //!   [`chaos`], [`upgrade`], [`kubernetes`], [`interop`]: one command each;
 //!   [`peers`] (`bench peers`);
 //! - [`sdks`]: the SDKs in other languages, and the conformance suite;
 //! - [`baselines`]: whether all that was released is still there;
 //! - [`dist`]: what a release publishes; [`publish`]: uploads it; [`deny`]: the rules for others' crates;
 //! - [`site`]: the pages in `docs/` as a site; [`screenshot`]: the README's picture of the console;
-//! - [`packages`]: packages from PyPI, npm and crates.io that tests need;
+//! - [`packages`]: the tools that `.ci/install` installs;
 //! - [`arrows`]: the rules for dependencies; [`tidy`]: the rules for the text of all files;
 //! - [`lint`]: the linters and type checkers for other languages than Rust;
 //! - [`tree`], [`rust_text`]: all files, and the code of a Rust file without its comments and strings;
 //! - [`files`]: files, folders and programs, with errors that name them;
-//! - [`suite`]: the Rust tests; [`tally`]: counts results;
-//! - [`inputs`]: the files on which a step depends; [`passes`]: which steps need not run again;
-//! - [`file_times`]: changes that cargo would miss.
+//! - [`tally`]: counts results.
 
 mod arrows;
 mod baselines;
@@ -28,16 +26,14 @@ mod check_history;
 mod demo;
 mod deny;
 mod dist;
-mod file_times;
 mod files;
 mod gate;
 mod help;
-mod inputs;
+mod ignored;
 mod interop;
 mod kubernetes;
 mod lint;
 mod packages;
-mod passes;
 mod peers;
 mod planted;
 mod publish;
@@ -49,8 +45,8 @@ mod setup;
 mod sim;
 mod site;
 mod soak;
-mod suite;
 mod tally;
+mod test;
 mod tidy;
 mod tree;
 mod upgrade;
@@ -58,8 +54,8 @@ mod workspace;
 
 use std::process::ExitCode;
 
-use help::Command;
-use workspace::{Lock, Workspace};
+use help::{Command, Purpose};
+use workspace::Workspace;
 
 /// The exit code for a usage error, or if something must be installed first.
 const EXIT_USAGE: u8 = 2;
@@ -113,19 +109,21 @@ fn print_help(of: Option<&str>) -> ExitCode {
 
 fn run(command: Command, args: &[String]) -> Result<ExitCode, String> {
     let workspace = Workspace::open()?;
-    if let Some(purpose) = command.purpose()
-        && let Err(missing) = setup::ensure(&workspace, purpose)
+    if command.purpose().is_some()
+        && let Err(missing) = setup::ensure(&workspace)
     {
         eprintln!("xtask {}: {missing}", command.name());
         return Ok(ExitCode::from(EXIT_USAGE));
     }
-    // These write programs into the target folder, and would replace those of a gate that is running.
-    let _lock = command.shares_target().then(|| workspace.lock(Lock::Shared)).transpose()?;
+    if command.purpose() == Some(Purpose::Test) {
+        packages::install(&workspace, "debian")?;
+    }
     match command {
         Command::Demo => demo::run(&workspace, args),
-        Command::Test => gate::run(&workspace, gate::Scope::Tests, args),
+        Command::Test => Ok(test::run(&workspace)),
+        Command::Ignored => Ok(ignored::run(&workspace, args)),
         Command::Check => check::run(&workspace),
-        Command::Ci => gate::run(&workspace, gate::Scope::TestsAndLints, args),
+        Command::Ci => Ok(gate::run(&workspace)),
         Command::Soak => soak::run(&workspace, args),
         Command::Sdks => sdks::run(&workspace, args),
         Command::Lint => lint::run(&workspace),

@@ -13,8 +13,6 @@ pub(crate) struct Report {
     begun: Instant,
     steps: Vec<Step>,
     tally: Tally,
-    /// The steps that did not run, because they have passed with the same inputs.
-    unchanged: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -32,7 +30,7 @@ const WORTH_LISTING: Duration = Duration::from_secs(5);
 
 impl Default for Report {
     fn default() -> Self {
-        Self { begun: Instant::now(), steps: Vec::new(), tally: Tally::default(), unchanged: Vec::new() }
+        Self { begun: Instant::now(), steps: Vec::new(), tally: Tally::default() }
     }
 }
 
@@ -63,13 +61,6 @@ impl Report {
     pub(crate) fn add(&mut self, other: Report) {
         self.steps.extend(other.steps);
         self.tally.add(other.tally);
-        self.unchanged.extend(other.unchanged);
-    }
-
-    /// Notes that the step `name` need not run.
-    pub(crate) fn unchanged(&mut self, name: &str) {
-        eprintln!("unchanged: {name}");
-        self.unchanged.push(name.to_owned());
     }
 
     /// Runs a step that is a single command, beside others. Its output is shown only if it fails.
@@ -87,10 +78,10 @@ impl Report {
         self.tally.passed += u64::from(self.command(name, command).is_some());
     }
 
-    /// Runs a step that runs tests. Returns whether none failed or was skipped.
-    pub(crate) fn tests(&mut self, name: &str, work: impl FnOnce() -> Result<Tally, String>) -> bool {
+    /// Runs a step that runs tests.
+    pub(crate) fn tests(&mut self, name: &str, work: impl FnOnce() -> Result<Tally, String>) {
         let mut tally = Tally::default();
-        let ended = self.step(name, || {
+        self.step(name, || {
             tally = work()?;
             if tally.failed == 0 { Ok(()) } else { Err(format!("{} failed", tally.failed)) }
         });
@@ -100,14 +91,7 @@ impl Report {
         {
             step.problem = None;
         }
-        let is_clean = ended.is_some() && tally.is_clean();
         self.tally.add(tally);
-        is_clean
-    }
-
-    /// Whether nothing has failed or was skipped.
-    pub(crate) fn is_clean(&self) -> bool {
-        self.tally.is_clean() && self.steps.iter().all(|step| step.problem.is_none())
     }
 
     /// Prints the time of each step, why each failed test and each failed step failed, and the number of skipped tests. The last line is `N passed, N failed`.
@@ -145,13 +129,6 @@ impl Report {
             if let Some(problem) = &step.problem {
                 text.push_str(&format!("\nFAILED {}: {problem}\n", step.name));
             }
-        }
-        if !self.unchanged.is_empty() {
-            text.push_str(&format!(
-                "{} steps did not run, and are not counted: they have passed here with the same inputs. See `unchanged:` above; \
-                 --all runs them\n",
-                self.unchanged.len()
-            ));
         }
         if self.tally.skipped > 0 {
             text.push_str(&format!("{} skipped, see `skipped:` above\n", self.tally.skipped));
@@ -204,17 +181,6 @@ mod tests {
         report.break_down(parts.map(|(name, seconds)| (name.to_owned(), Duration::from_secs(seconds))).to_vec());
         let (text, _) = report.summary();
         assert!(text.contains(" s\n  slowest    300.0 s\n  slow        20.0 s\nin all "), "{text}");
-    }
-
-    #[test]
-    fn steps_that_did_not_run_are_told_of_and_not_counted() {
-        let (mut report, mut beside) = (Report::default(), Report::default());
-        beside.unchanged("core");
-        assert!(report.tests("tests", || Ok(Tally { passed: 2, ..Tally::default() })));
-        assert!(!report.tests("others", || Ok(Tally { skipped: 1, ..Tally::default() })));
-        report.add(beside);
-        let (text, _) = report.summary();
-        assert!(text.contains("\n1 steps did not run") && text.ends_with("\n2 passed, 0 failed"), "{text}");
     }
 
     #[test]

@@ -16,14 +16,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use self::arguments::{Arguments, Languages, RUST, Task};
+pub(crate) use self::results::Ran;
 pub(crate) use self::sdk::{FOLDER, Sdk};
 pub(crate) use self::tasks::Sdks;
 use self::together::Conformance;
-pub(crate) use self::together::{POLYGLOT, RUNNER_PACKAGE, RUST_DRIVER_PACKAGE, demo};
+pub(crate) use self::together::{POLYGLOT, demo};
 use crate::files::failed;
 use crate::report::Report;
-use crate::setup::{self, Purpose};
 use crate::workspace::{GetRail, Profile, Workspace, become_program};
+use crate::{packages, setup};
 
 /// The help text.
 pub(crate) const USAGE: &str = "\
@@ -44,9 +45,7 @@ It ends with the time of each step and `N passed, N failed`. Cargo checks the Ru
 
   --rail PROGRAM  tests against this program instead of building one
 
-A toolchain that is missing or too old is installed from conda-forge, in the target folder. If that fails, its SDK is
-skipped; with CI=true a skip is a failure. `cargo xtask bench sdks [LANG]...` measures each SDK's throughput
-and failover.
+The toolchains must be on PATH. `cargo xtask bench sdks [LANG]...` measures each SDK's throughput and failover.
 ";
 
 /// The option of the suite that kills leaders.
@@ -66,9 +65,13 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
     }
     let rail = || match &rail {
         Some(rail) => std::fs::canonicalize(rail).map_err(failed("find", rail)),
-        None => setup::ensure(workspace, Purpose::Test).and_then(|()| workspace.build_rail(Profile::Dev)),
+        None => setup::ensure(workspace).and_then(|()| workspace.build_rail(Profile::Dev)),
     };
-    let rail = if matches!(task, Task::Generate | Task::Lint) { PathBuf::new() } else { rail()? };
+    let rail = if matches!(task, Task::Generate | Task::Lint) {
+        PathBuf::new()
+    } else {
+        packages::install(workspace, "debian").and_then(|_| rail())?
+    };
     let mut report = Report::default();
     let mut sdks = Sdks::prepare(workspace, &languages.sdks, &mut report);
     match task {
@@ -79,7 +82,7 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
             add_conformance(&sdks, &rail, languages.rust, &mut report);
         }
         Task::Generate => sdks.generate(&mut report),
-        Task::Lint => drop(sdks.lint(&mut report)),
+        Task::Lint => sdks.lint(&mut report),
         Task::Test => {
             sdks.build(&mut report);
             sdks.test(&rail, &mut report);
@@ -135,15 +138,12 @@ pub(crate) fn build_conformance(sdks: &Sdks<'_>, rail: &Path, report: &mut Repor
 }
 
 /// Adds the conformance suite for `sdks`, which are built, to `report`. With `rust`, the Rust SDK takes part, and the drivers that
-/// are broken on purpose. Returns whether all passed. The suite holds drivers to time limits, so nothing may run beside it.
-pub(crate) fn add_conformance(sdks: &Sdks<'_>, rail: &Path, rust: bool, report: &mut Report) -> bool {
-    Conformance::build(sdks, rail, rust, report).is_some_and(|suite| suite.cases(&[], report) & suite.bites(report))
-}
-
-/// Adds the one case in which each SDK works with the next, for `sdks` and Rust's. Returns whether it passed.
-pub(crate) fn add_pairs(sdks: &Sdks<'_>, rail: &Path, report: &mut Report) -> bool {
-    let case = ["--case", "two-languages"].map(str::to_owned);
-    Conformance::build(sdks, rail, true, report).is_some_and(|suite| suite.cases(&case, report))
+/// are broken on purpose. The suite holds drivers to time limits, so nothing may run beside it.
+pub(crate) fn add_conformance(sdks: &Sdks<'_>, rail: &Path, rust: bool, report: &mut Report) {
+    if let Some(suite) = Conformance::build(sdks, rail, rust, report) {
+        suite.cases(&[], report);
+        suite.bites(report);
+    }
 }
 
 /// Adds the campaign of `soak` to `report`.

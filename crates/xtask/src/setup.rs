@@ -1,5 +1,5 @@
-//! What the commands need on this machine, and its installation: a C++ compiler and libclang for RocksDB, make for the
-//! server's allocator, and the programs for the tests.
+//! What a build needs on this machine, and its installation: a C++ compiler and libclang for RocksDB, and make for the
+//! server's allocator.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -7,44 +7,17 @@ use std::process::{Command, Stdio};
 
 use crate::workspace::Workspace;
 
-/// The programs for the tests, one on each line: `PROGRAM PACKAGE`. The chaos drills read the same list.
-const PROGRAMS: &str = include_str!("programs.txt");
-
-/// Folders with programs for administrators. They are not on every PATH.
-const ADMIN_FOLDERS: [&str; 2] = ["/usr/sbin", "/sbin"];
-
-/// What a command will do on this machine.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Purpose {
-    /// Build the server.
-    Build,
-    /// Build the server and run all tests.
-    Test,
-}
-
 /// Something that a command needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Need {
     CppCompiler,
     Libclang,
     Make,
-    /// Python's virtual environments. The programs that check `deploy/` are installed in one.
-    PythonVenv,
-    /// A program for the tests.
-    Program {
-        name: &'static str,
-        package: &'static str,
-    },
 }
 
 impl Need {
     /// What every build needs.
     const BUILD: [Need; 3] = [Need::CppCompiler, Need::Libclang, Need::Make];
-
-    /// What tests need beside that.
-    fn of_tests() -> impl Iterator<Item = Need> {
-        programs().map(|(name, package)| Need::Program { name, package }).chain([Need::PythonVenv])
-    }
 
     /// Its name in a sentence.
     fn what(self) -> String {
@@ -52,8 +25,6 @@ impl Need {
             Need::CppCompiler => "a C++ compiler (`c++`), which compiles RocksDB".to_owned(),
             Need::Libclang => "libclang with its headers, which reads RocksDB's C interface".to_owned(),
             Need::Make => "`make`, which builds the server's allocator".to_owned(),
-            Need::PythonVenv => "Python's `venv`, for the programs that check deploy/".to_owned(),
-            Need::Program { name, .. } => format!("`{name}`, which the tests need"),
         }
     }
 
@@ -63,8 +34,6 @@ impl Need {
             Need::CppCompiler => "g++",
             Need::Libclang => "libclang-dev",
             Need::Make => "make",
-            Need::PythonVenv => "python3-venv",
-            Need::Program { package, .. } => package,
         }
     }
 
@@ -73,50 +42,26 @@ impl Need {
             Need::CppCompiler => has_cpp_compiler(),
             Need::Libclang => has_libclang(),
             Need::Make => find_program("make").is_some(),
-            Need::PythonVenv => runs(Command::new("python3").args(["-c", "import ensurepip, venv"])),
-            Need::Program { name, .. } => {
-                let is_there = |folder: &str| Path::new(folder).join(name).is_file();
-                find_program(name).is_some() || ADMIN_FOLDERS.into_iter().any(is_there)
-            }
         }
     }
 }
 
-/// The programs for the tests, with their packages.
-fn programs() -> impl Iterator<Item = (&'static str, &'static str)> {
-    PROGRAMS.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once(' '))
-}
-
-/// Installs what is missing, if possible, and says if this is a first build.
-///
-/// The error says exactly what to install. If only tests lack something, this prints a note and succeeds. Tests that
-/// need it then fail, or are skipped without root.
-pub(crate) fn ensure(workspace: &Workspace, purpose: Purpose) -> Result<(), String> {
-    let mut needs = Need::BUILD.to_vec();
-    if purpose == Purpose::Test {
-        needs.extend(Need::of_tests());
+/// Installs what is missing, if possible, and says if this is a first build. The error says what to install.
+pub(crate) fn ensure(workspace: &Workspace) -> Result<(), String> {
+    let needs = missing(&Need::BUILD);
+    for need in &needs {
+        eprintln!("missing: {}", need.what());
     }
-    let missing = missing(&needs);
-    if !missing.is_empty() {
-        for need in &missing {
-            eprintln!("missing: {}", need.what());
-        }
-        if is_root()
-            && find_program("apt-get").is_some()
-            && let Err(problem) = install(&missing)
-        {
-            eprintln!("{problem}");
-        }
-        let missing = self::missing(&missing);
-        if missing.iter().any(|need| Need::BUILD.contains(need)) {
-            return Err(advice(&missing));
-        }
-        if !missing.is_empty() {
-            eprintln!(
-                "{}\n  Tests that need it do not pass. Without `venv`, cargo-nextest must be on PATH.",
-                advice(&missing)
-            );
-        }
+    if !needs.is_empty()
+        && is_root()
+        && find_program("apt-get").is_some()
+        && let Err(problem) = install(&needs)
+    {
+        eprintln!("{problem}");
+    }
+    let needs = missing(&needs);
+    if !needs.is_empty() {
+        return Err(advice(&needs));
     }
     if !has_built_rocksdb(workspace.target()) {
         eprintln!(
@@ -130,12 +75,9 @@ fn missing(needs: &[Need]) -> Vec<Need> {
     needs.iter().copied().filter(|need| !need.is_met()).collect()
 }
 
-/// The packages that contain `needs`, without repeats.
+/// The packages that contain `needs`.
 fn packages(needs: &[Need]) -> Vec<&'static str> {
-    let mut packages: Vec<&str> = needs.iter().map(|need| need.package()).collect();
-    packages.sort_unstable();
-    packages.dedup();
-    packages
+    needs.iter().map(|need| need.package()).collect()
 }
 
 /// Updates the package lists once, and installs the packages for `needs`.
@@ -170,16 +112,17 @@ fn apt_get(args: &[&str]) -> Result<(), String> {
 /// Instructions for a machine that lacks `needs`.
 fn advice(needs: &[Need]) -> String {
     let whats: Vec<String> = needs.iter().map(|need| need.what()).collect();
-    let mut text = format!("expected {}, but the machine lacks it.\n", whats.join(", and "));
-    text.push_str(&format!("  Debian, Ubuntu: sudo apt-get install {}", packages(needs).join(" ")));
-    if needs.iter().any(|need| Need::BUILD.contains(need)) {
-        text.push_str(
-            "\n  Fedora: sudo dnf install gcc-c++ clang-devel make    Arch: sudo pacman -S gcc clang make    \
-             macOS: xcode-select --install\n  \
-             A libclang in an unusual place is found through LIBCLANG_PATH=<its folder>, a compiler through CXX.",
-        );
-    }
-    text
+    format!(
+        "the build needs {}.
+  Debian, Ubuntu: sudo apt-get install {}
+  \
+         Fedora: sudo dnf install gcc-c++ clang-devel make    Arch: sudo pacman -S gcc clang make    \
+         macOS: xcode-select --install
+  \
+         A libclang in an unusual place is found through LIBCLANG_PATH=<its folder>, a compiler through CXX.",
+        whats.join(", and "),
+        packages(needs).join(" ")
+    )
 }
 
 /// Whether this process runs as root. The owner of its entry in /proc is its user.
@@ -295,19 +238,6 @@ mod tests {
         assert!(text.contains("apt-get install g++ libclang-dev"), "{text}");
         let text = advice(&[Need::Libclang]);
         assert!(text.contains("apt-get install libclang-dev") && !text.contains("g++ "), "{text}");
-        let two_of_one_package: Vec<Need> =
-            Need::of_tests().filter(|need| need.package() == "iproute2" || need.package() == "nftables").collect();
-        let text = advice(&two_of_one_package);
-        assert!(text.ends_with("apt-get install iproute2 nftables"), "{text}");
-    }
-
-    #[test]
-    fn every_program_of_the_list_has_a_package() {
-        for line in PROGRAMS.lines().filter(|line| !line.starts_with('#')) {
-            let words: Vec<&str> = line.split(' ').collect();
-            assert!(matches!(words[..], [program, package] if !program.is_empty() && !package.is_empty()), "{line:?}");
-        }
-        assert!(programs().any(|(name, package)| (name, package) == ("nft", "nftables")));
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
 /// Builds the site in the target folder, and returns its folder. The error has one line for each link that leads nowhere.
 fn build(workspace: &Workspace) -> Result<PathBuf, String> {
     let site = workspace.target().join("site");
-    let mut command = std::process::Command::new(packages::mdbook(workspace)?);
+    let mut command = std::process::Command::new(packages::program(workspace, "mdbook")?);
     command.arg("build").arg(workspace.root().join(PAGES)).arg("--dest-dir").arg(&site).stdin(Stdio::null());
     // It tells that it has begun and ended. Only what is wrong matters.
     let output =

@@ -4,18 +4,19 @@ use std::process::{Command, ExitCode};
 
 use crate::report::Report;
 use crate::workspace::{Profile, RAIL_BIN, Workspace, at_low_priority, built};
-use crate::{chaos, demo, interop, kubernetes, packages, peers, planted, sdks, sim, upgrade};
+use crate::{chaos, demo, ignored, interop, kubernetes, packages, peers, planted, sdks, sim, upgrade};
 
 /// The help text.
 pub(crate) const USAGE: &str = "\
 Runs these campaigns, or those that are named, and ends with the time of each and `N passed, N failed`. A campaign
-counts as one, except for interop, sdks and shops, whose tests are counted. The drills need root.
+counts as one, except for ignored, interop, sdks and shops, whose tests are counted. The drills need root.
 
   seeds       the seeds that once found something, and 200 more  (cargo xtask sim --seeds 200)
   matrix      a power cut at each point of each ack of a saga    (cargo xtask sim matrix)
   planted     each planted bug must be caught by a seed          (cargo xtask planted)
   lost-tail   300,000 orders in logs that lose their tails       (crates/core/tests/lost_tail)
   drills      every drill, with a few rounds of its fault        (cargo xtask chaos --short)
+  ignored     the browser, deployment and interop tests          (cargo xtask ignored)
   interop     other projects' clients, also while leaders die    (cargo xtask interop --kill-leader 10s)
   sdks        kills, tutorials, QuickCart, the releases' tests   (cargo xtask sdks TASK)
   shops       the example shops: their tests, and under kills    (cluster-tests/shops/soak.py)
@@ -28,12 +29,13 @@ counts as one, except for interop, sdks and shops, whose tests are counted. The 
 The first four are simulated, and run at low priority beside the others. The commands in brackets can run longer.
 ";
 
-const CAMPAIGNS: [&str; 13] = [
+const CAMPAIGNS: [&str; 14] = [
     "seeds",
     "matrix",
     "planted",
     "lost-tail",
     "drills",
+    "ignored",
     "interop",
     "sdks",
     "shops",
@@ -84,6 +86,9 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         for (name, mut drill) in upgrades {
             report.campaign(&name, &mut drill);
         }
+        if chosen.contains(&"ignored") {
+            ignored::add_run(workspace, &[], &mut report);
+        }
         if chosen.contains(&"interop") {
             interop::add_runs(workspace, &["--kill-leader", "10s"].map(str::to_owned), &mut report)?;
         }
@@ -120,8 +125,8 @@ fn tests(workspace: &Workspace, name: &str) -> Result<Command, String> {
 /// The test of Keycloak's recipe, with the real server in place of the mock.
 fn keycloak(workspace: &Workspace) -> Result<Command, String> {
     let mut command = tests(workspace, "sign_in")?;
-    packages::keycloak::ensure(workspace)?.apply(&mut command);
-    command.args(["recipes::keycloak", "--nocapture"]).env(RAIL_BIN, workspace.build_rail(Profile::Dev)?);
+    command.env("TICKETRAIL_TEST_KEYCLOAK", packages::install(workspace, "keycloak")?);
+    command.args(["recipes::keycloak", "--ignored", "--nocapture"]).env(RAIL_BIN, workspace.build_rail(Profile::Dev)?);
     Ok(command)
 }
 

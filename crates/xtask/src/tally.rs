@@ -5,7 +5,7 @@
 pub(crate) struct Tally {
     /// Tests that ran and passed.
     pub(crate) passed: u64,
-    /// Tests that failed, skipped tests if skips are not allowed, and test programs that crashed.
+    /// Tests that failed, and test programs that crashed.
     pub(crate) failed: u64,
     /// Tests that could not run on this machine.
     pub(crate) skipped: u64,
@@ -43,9 +43,4 @@ impl Tally {
     pub(crate) fn counts(&self) -> (u64, u64, u64) {
         (self.passed, self.failed, self.skipped)
     }
-}
-
-/// Whether a skipped test counts as a failure, as it does in CI.
-pub(crate) fn skips_are_failures() -> bool {
-    std::env::var_os("CI").is_some_and(|value| value == "true")
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
-use std::fs::File;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
@@ -16,9 +15,6 @@ pub(crate) const RAIL_BIN: &str = "TICKETRAIL_TEST_RAIL_BIN";
 
 /// The package that gives others the features of the whole workspace, if it is selected beside them.
 pub(crate) const FEATURES: &str = "ticketrail-features";
-
-/// The folder with ccache's compilers. If it exists, it comes first on PATH.
-const CCACHE: &str = "/usr/lib/ccache";
 
 /// The workspace in which `cargo xtask` was called.
 #[derive(Debug)]
@@ -35,14 +31,6 @@ pub(crate) enum Profile {
     Dev,
     /// With LTO: for the files of a release, and for published figures.
     ReleaseLto,
-}
-
-/// How a command uses the programs in the target folder.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Lock {
-    /// It records what has passed, so no other command may replace them.
-    Exclusive,
-    Shared,
 }
 
 impl Workspace {
@@ -73,7 +61,7 @@ impl Workspace {
         &self.target
     }
 
-    /// A call of `cargo <verb>` at the root. ccache comes first on PATH if it is installed.
+    /// A call of `cargo <verb>` at the root.
     pub(crate) fn cargo(&self, verb: &str) -> Command {
         let mut command = self.command(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         command.arg(verb);
@@ -84,12 +72,15 @@ impl Workspace {
     pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
         command.current_dir(&self.root).stdin(Stdio::null());
-        if let Some(path) = path_with_ccache() {
-            command.env("PATH", path);
-        }
         // If the flags differed from those in .cargo/config.toml, RocksDB would be compiled again.
         command.env_remove("RUSTFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
-        without_our_manifest(&mut command);
+        // Cargo describes xtask to xtask. `ring` is compiled again, with everything that needs it, if a cargo that `command` starts
+        // gets another description than a cargo that is called by hand.
+        for (name, _) in std::env::vars_os() {
+            if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+                command.env_remove(name);
+            }
+        }
         command
     }
 
@@ -99,19 +90,6 @@ impl Workspace {
         let mut command = self.cargo(verb);
         command.env("RUSTC_WORKSPACE_WRAPPER", self.root.join(".cargo/clippy"));
         command
-    }
-
-    /// Waits until the target folder can be locked. The lock ends when the file is closed.
-    pub(crate) fn lock(&self, lock: Lock) -> Result<File, String> {
-        let path = self.target.join("xtask.lock");
-        files::create_parent(&path)?;
-        let file = File::create(&path).map_err(files::failed("create", &path))?;
-        let is_exclusive = lock == Lock::Exclusive;
-        if if is_exclusive { file.try_lock() } else { file.try_lock_shared() }.is_err() {
-            eprintln!("waiting for another `cargo xtask` that uses {}", self.target.display());
-            if is_exclusive { file.lock() } else { file.lock_shared() }.map_err(files::failed("lock", &path))?;
-        }
-        Ok(file)
     }
 
     /// The dependency graph on Linux, from Cargo.lock.
@@ -162,16 +140,6 @@ impl Workspace {
         let mut command = self.cargo("build");
         command.args(["--bin", name, "--message-format", "json-render-diagnostics"]).args(args);
         built(&mut command, name)
-    }
-}
-
-/// Cargo describes xtask to xtask. `ring` is compiled again, with everything that needs it, if a cargo that `command` starts gets
-/// another description than a cargo that is called by hand.
-pub(crate) fn without_our_manifest(command: &mut Command) {
-    for (name, _) in std::env::vars_os() {
-        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
-            command.env_remove(name);
-        }
     }
 }
 
@@ -274,19 +242,6 @@ pub(crate) fn split_rail(args: &[String]) -> Result<(Option<PathBuf>, Vec<String
     let rail = args.get(at + 1).ok_or("expected a program after --rail, but there is none")?;
     let found = std::fs::canonicalize(rail).map_err(|error| format!("expected a program at {rail}, but {error}"))?;
     Ok((Some(found), [&args[..at], &args[at + 2..]].concat()))
-}
-
-/// PATH with ccache's compilers first. `None`: they are not installed, or are first already.
-pub(crate) fn path_with_ccache() -> Option<std::ffi::OsString> {
-    if !Path::new(CCACHE).is_dir() {
-        return None;
-    }
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let old: Vec<PathBuf> = std::env::split_paths(&path).collect();
-    if old.first().is_some_and(|first| first == Path::new(CCACHE)) {
-        return None;
-    }
-    std::env::join_paths(std::iter::once(PathBuf::from(CCACHE)).chain(old)).ok()
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ const REPAIRS_WITHIN: Duration = Duration::from_secs(120);
 const BATCH: u64 = 600;
 
 fn run(scene: &mut Scene) -> anyhow::Result<()> {
-    let s3 = S3::start()?.context("expected the S3 server `weed`, which `cargo xtask chaos` installs")?;
+    let s3 = S3::start()?;
     scene.start()?;
     let (addresses, home) = (scene.world.cluster.addresses(), scene.world.home().to_owned());
     let mut sent = 0;

@@ -45,7 +45,7 @@ const MEMORY_AIM: u64 = 256;
 const FOR_POSTGRES: &str = "/dev/shm";
 
 fn run(scene: &mut Scene) -> anyhow::Result<()> {
-    let s3 = S3::start()?.context("expected the S3 server `weed`, which `cargo xtask chaos` installs")?;
+    let s3 = S3::start()?;
     let (archive, home) = (Archive { url: s3.url("quickcart"), env: s3.env() }, scene.world.home().to_owned());
     let mut second = Cluster::of(3, &[])?;
     let data_dir = second.node(0)?.server.data_dir();

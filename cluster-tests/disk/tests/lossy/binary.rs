@@ -11,8 +11,6 @@ use nix::unistd::Pid;
 use tempfile::TempDir;
 use ticketrail_disk::{Control, Crash};
 
-use crate::rig::can_mount;
-
 struct Program {
     child: Child,
     home: TempDir,
@@ -71,10 +69,8 @@ impl Drop for Program {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn it_obeys_and_unmounts_at_signals() -> anyhow::Result<()> {
-    if !can_mount() {
-        return Ok(());
-    }
     for signal in [Signal::SIGTERM, Signal::SIGINT] {
         let mut program = Program::start()?;
         let file = program.dir().join("a");
@@ -98,10 +94,8 @@ fn it_obeys_and_unmounts_at_signals() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn it_ends_when_it_is_unmounted_and_what_a_kill_leaves_can_be_unmounted() -> anyhow::Result<()> {
-    if !can_mount() {
-        return Ok(());
-    }
     let mut program = Program::start()?;
     let unmounted = lossy_disk().arg("unmount").arg(program.dir()).status()?;
     ensure!(unmounted.success() && program.child.wait()?.success(), "expected it to end");

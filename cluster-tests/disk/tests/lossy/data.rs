@@ -13,8 +13,9 @@ use crate::rig::Rig;
 const PAGE: usize = 4096;
 
 #[test]
+#[ignore = "needs root"]
 fn the_size_goes_with_the_bytes_by_fdatasync_too() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let file = rig.durable("a", b"one")?;
     file.write_all_at(b"two", 3)?;
     file.sync_data()?;
@@ -28,8 +29,9 @@ fn the_size_goes_with_the_bytes_by_fdatasync_too() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn overwritten_truncated_and_extended_bytes_come_back() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let old: Vec<u8> = (0..20_000u32).map(|i| i as u8).collect();
     let file = rig.durable("a", &old)?;
     file.write_all_at(&[7; 9_000], 3_000)?;
@@ -45,8 +47,9 @@ fn overwritten_truncated_and_extended_bytes_come_back() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_torn_write_ends_at_a_sector_and_nothing_comes_after_it() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let (mut ends, writes) = (BTreeSet::new(), [0, 700, 3_000, 20_000]);
     for seed in 0..60 {
         let name = format!("f{seed}");
@@ -71,8 +74,9 @@ fn a_torn_write_ends_at_a_sector_and_nothing_comes_after_it() -> anyhow::Result<
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_torn_overwrite_keeps_the_old_bytes_behind_it() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let mut borders = BTreeSet::new();
     for seed in 0..40 {
         let name = format!("f{seed}");
@@ -90,8 +94,9 @@ fn a_torn_overwrite_keeps_the_old_bytes_behind_it() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_reordering_crash_keeps_any_pages() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let (mut later_alone, mut seen) = (0, BTreeSet::new());
     for seed in 0..30 {
         let name = format!("f{seed}");
@@ -125,8 +130,9 @@ fn a_reordering_crash_keeps_any_pages() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_crash_by_sectors_keeps_the_size_and_has_zeros_for_what_is_lost() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let mut seen = BTreeSet::new();
     for seed in 0..60 {
         let name = format!("f{seed}");
@@ -145,8 +151,9 @@ fn a_crash_by_sectors_keeps_the_size_and_has_zeros_for_what_is_lost() -> anyhow:
 }
 
 #[test]
+#[ignore = "needs root"]
 fn after_a_crash_all_that_is_left_is_durable() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     for seed in 0..10 {
         let mut file = File::create(rig.path(&format!("f{seed}")))?;
         file.write_all(&[3; 30_000])?;

@@ -23,8 +23,9 @@ fn assert_eio<T>(what: &str, answer: std::io::Result<T>) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn each_operation_fails_where_it_is_told_to() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let file = rig.durable("bad-file", b"bytes")?;
     let good = rig.durable("good-file", b"bytes")?;
     fs::create_dir(rig.path("bad-dir"))?;
@@ -66,8 +67,9 @@ fn each_operation_fails_where_it_is_told_to() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn errors_come_with_their_probability_and_an_fsync_that_failed_can_be_repeated() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let file = rig.durable("a", b"")?;
     rig.ask("eio fsync a$ 0.5")?;
     let failed = (0..200).filter(|_| file.sync_all().is_err()).count() as u64;
@@ -85,8 +87,9 @@ fn errors_come_with_their_probability_and_an_fsync_that_failed_can_be_repeated()
 }
 
 #[test]
+#[ignore = "needs root"]
 fn an_fsync_that_failed_once_says_ok_the_second_time_though_the_bytes_are_gone() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let file = rig.durable("wal", &[b'a'; 10_000])?;
     rig.ask("fsyncgate wal")?;
     file.write_all_at(&[b'b'; 10_000], 5_000)?;
@@ -108,8 +111,9 @@ fn an_fsync_that_failed_once_says_ok_the_second_time_though_the_bytes_are_gone()
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_page_written_again_takes_what_was_dropped_to_the_disk() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     for fsynced in [false, true] {
         let name = format!("f{fsynced}");
         let file = rig.durable(&name, b"")?;
@@ -135,8 +139,9 @@ fn a_page_written_again_takes_what_was_dropped_to_the_disk() -> anyhow::Result<(
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_full_disk_refuses_and_recovers() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let mut file = rig.durable("a", &[1; 100_000])?;
     rig.ask("enospc 65536")?;
     let mut written = 0;
@@ -167,8 +172,9 @@ fn a_full_disk_refuses_and_recovers() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_delay_holds_until_its_time_or_until_it_is_cleared() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let file = rig.durable("a", b"")?;
     rig.ask("delay fsync 30..60")?;
     let begun = Instant::now();
@@ -192,8 +198,9 @@ fn a_delay_holds_until_its_time_or_until_it_is_cleared() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_flipped_bit_is_seen_at_once_and_stays() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let file = rig.durable("000007.sst", b"0123456789")?;
     rig.durable("other", b"0123456789")?;
     assert_eq!(rig.content("000007.sst").unwrap(), b"0123456789");
@@ -213,8 +220,9 @@ fn a_flipped_bit_is_seen_at_once_and_stays() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_lie_is_about_names_too() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     rig.ask("lie on")?;
     rig.durable("a", b"bytes")?;
     ensure!(rig.stats().lies == 2, "{}", rig.stats());
@@ -229,8 +237,9 @@ fn a_lie_is_about_names_too() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_power_cut_in_the_middle_of_an_fsync_leaves_nothing_of_it() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let file = rig.durable("a", b"old")?;
     file.write_all_at(b"new", 0)?;
     rig.ask("delay fsync 3600000")?;

@@ -332,8 +332,8 @@ fn take_over(rig: &Rig, model: &mut Model, crash: Crash) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn run(seed: u64) -> anyhow::Result<Option<u64>> {
-    let Some(rig) = Rig::new()? else { return Ok(None) };
+fn run(seed: u64) -> anyhow::Result<u64> {
+    let rig = Rig::new()?;
     let mut draw = Draw(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
     let mut model = Model { dirs: vec![Dir { states: vec![Names::new()] }; 3], ..Model::default() };
     for dir in DIRS {
@@ -356,7 +356,7 @@ fn run(seed: u64) -> anyhow::Result<Option<u64>> {
     }
     let stats = rig.stats();
     ensure!(stats.stale_calls == 0 && stats.crashes == CRASHES, "{stats}");
-    Ok(Some(stats.bytes_at_risk))
+    Ok(stats.bytes_at_risk)
 }
 
 fn number(name: &str, default: u64) -> anyhow::Result<u64> {
@@ -367,12 +367,12 @@ fn number(name: &str, default: u64) -> anyhow::Result<u64> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn random_operations_and_crashes_do_what_a_model_says() -> anyhow::Result<()> {
     let (seeds, first) = (number("TICKETRAIL_TEST_DISK_SEEDS", 24)?, number("TICKETRAIL_TEST_DISK_SEED", 1)?);
     let mut at_risk = 0;
     for seed in first..first + seeds {
-        let ran = run(seed).with_context(|| format!("seed {seed}: TICKETRAIL_TEST_DISK_SEED={seed}"))?;
-        let Some(bytes) = ran else { return Ok(()) };
+        let bytes = run(seed).with_context(|| format!("seed {seed}: TICKETRAIL_TEST_DISK_SEED={seed}"))?;
         at_risk += bytes;
     }
     let operations = seeds * CRASHES * OPERATIONS;

@@ -11,8 +11,9 @@ use ticketrail_disk::Crash;
 use crate::rig::{Rig, crashes, sync};
 
 #[test]
+#[ignore = "needs root"]
 fn a_name_needs_an_fsync_of_its_directory() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let write = |name: &str| -> anyhow::Result<()> {
         let mut file = File::create(rig.path(name))?;
         file.write_all(b"bytes")?;
@@ -36,8 +37,9 @@ fn a_name_needs_an_fsync_of_its_directory() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_rename_without_an_fsync_of_the_directory_is_lost() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     rig.durable("current", b"old")?;
     let aside = || rig.durable("aside", b"new");
     aside()?;
@@ -67,8 +69,9 @@ fn replace(path: &Path, content: &[u8], sync_file: bool) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_file_replaced_with_care_is_old_or_new_and_one_replaced_without_is_not() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     for crash in crashes(8) {
         replace(&rig.path("x"), b"one", true)?;
         replace(&rig.path("x"), b"two", true)?;
@@ -82,8 +85,9 @@ fn a_file_replaced_with_care_is_old_or_new_and_one_replaced_without_is_not() -> 
 }
 
 #[test]
+#[ignore = "needs root"]
 fn what_is_in_a_directory_is_lost_with_it() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     for parent_synced in [false, true] {
         fs::create_dir_all(rig.path("a/b"))?;
         rig.durable("a/b/file", b"x")?;
@@ -109,8 +113,9 @@ fn what_is_in_a_directory_is_lost_with_it() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn hard_links_are_names_of_one_file() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let file = rig.durable("one", b"bytes")?;
     fs::create_dir(rig.path("checkpoint"))?;
     rig.sync_root()?;
@@ -133,8 +138,9 @@ fn hard_links_are_names_of_one_file() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_file_removed_while_open_is_used_on_and_comes_back_unless_its_directory_was_fsynced() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     for synced in [false, true] {
         let mut file = rig.durable("gone", b"old")?;
         fs::remove_file(rig.path("gone"))?;
@@ -158,8 +164,9 @@ fn a_file_removed_while_open_is_used_on_and_comes_back_unless_its_directory_was_
 }
 
 #[test]
+#[ignore = "needs root"]
 fn names_survive_as_a_journal_or_each_directory_has_them() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let (mut parts, mut apart) = (0, 0);
     for seed in 0..40 {
         for torn in [true, false] {
@@ -194,8 +201,9 @@ fn names_survive_as_a_journal_or_each_directory_has_them() -> anyhow::Result<()>
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_journal_has_what_was_there_at_the_last_fsync_of_anything() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     for seed in 0..20 {
         let other = File::create(rig.path("other"))?;
         File::create(rig.path("before"))?;

@@ -10,11 +10,12 @@ use nix::fcntl::{FallocateFlags, OFlag, fallocate, posix_fallocate};
 use nix::unistd::{Whence, lseek};
 use ticketrail_disk::{Crash, LossyDisk};
 
-use crate::rig::{Rig, can_mount, list};
+use crate::rig::{Rig, list};
 
 #[test]
+#[ignore = "needs root"]
 fn appends_holes_and_sizes() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let open = || OpenOptions::new().append(true).create(true).open(rig.path("log"));
     let (mut one, mut other) = (open()?, open()?);
     for n in 0..50 {
@@ -36,8 +37,9 @@ fn appends_holes_and_sizes() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn blocks_are_allocated_as_rocksdb_and_the_ballast_do() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let file = rig.durable("sst", b"head")?;
     fallocate(&file, FallocateFlags::FALLOC_FL_KEEP_SIZE, 0, 1 << 20)?;
     let meta = file.metadata()?;
@@ -61,8 +63,9 @@ fn aligned(bytes: &mut [u8]) -> &mut [u8] {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn direct_and_synchronous_writes() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let direct = OpenOptions::new()
         .read(true)
         .write(true)
@@ -88,8 +91,9 @@ fn direct_and_synchronous_writes() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn mapped_files_are_read_and_written() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     rig.durable("mapped", &[b'a'; 5_000])?;
     let script = "import mmap, sys\n\
                   f = open(sys.argv[1], 'r+b')\n\
@@ -109,8 +113,9 @@ fn mapped_files_are_read_and_written() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn locks_exclude_and_names_obey_the_rules() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let (one, other) = (File::create(rig.path("LOCK"))?, File::open(rig.path("LOCK"))?);
     one.try_lock()?;
     ensure!(other.try_lock().is_err(), "expected the lock to be held");
@@ -140,8 +145,9 @@ fn locks_exclude_and_names_obey_the_rules() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_directory_with_many_names_is_listed_whole() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let names: Vec<String> = (0..2_000).map(|n| format!("a-rather-long-name-{n:06}")).collect();
     for name in &names {
         File::create(rig.path(name))?;
@@ -153,10 +159,8 @@ fn a_directory_with_many_names_is_listed_whole() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn what_an_unmounted_disk_leaves_can_be_mounted_again() -> anyhow::Result<()> {
-    if !can_mount() {
-        return Ok(());
-    }
     let home = tempfile::tempdir()?;
     let (backing, dir) = (home.path().join("backing"), home.path().join("disk"));
     fs::create_dir(&dir)?;

@@ -15,16 +15,12 @@ pub(crate) struct Rig {
 }
 
 impl Rig {
-    /// `None`, and a word about it, where nothing can be mounted: under `CI=true` a skipped test is a failure.
-    pub(crate) fn new() -> anyhow::Result<Option<Self>> {
-        if !can_mount() {
-            return Ok(None);
-        }
+    pub(crate) fn new() -> anyhow::Result<Self> {
         let home = tempfile::tempdir()?;
         let (backing, dir) = (home.path().join("backing"), home.path().join("disk"));
         fs::create_dir(&backing)?;
         fs::create_dir(&dir)?;
-        Ok(Some(Self { disk: LossyDisk::mount(&backing, &dir)?, _home: home }))
+        Ok(Self { disk: LossyDisk::mount(&backing, &dir)?, _home: home })
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -65,14 +61,6 @@ impl Deref for Rig {
     fn deref(&self) -> &LossyDisk {
         &self.disk
     }
-}
-
-pub(crate) fn can_mount() -> bool {
-    let can = nix::unistd::geteuid().is_root() && Path::new("/dev/fuse").exists();
-    if !can {
-        println!("skipped: needs root");
-    }
-    can
 }
 
 pub(crate) fn list(dir: &Path) -> anyhow::Result<Vec<String>> {

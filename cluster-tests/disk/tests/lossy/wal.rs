@@ -50,8 +50,8 @@ impl Wal {
 }
 
 /// What is left of [`RECORDS`] acknowledged records.
-fn survivors(forgets: bool, crash: Crash) -> anyhow::Result<Option<u32>> {
-    let Some(rig) = Rig::new()? else { return Ok(None) };
+fn survivors(forgets: bool, crash: Crash) -> anyhow::Result<u32> {
+    let rig = Rig::new()?;
     let mut wal = Wal::create(&rig.path("wal"), forgets)?;
     for number in 0..RECORDS {
         wal.append(number)?;
@@ -60,14 +60,15 @@ fn survivors(forgets: bool, crash: Crash) -> anyhow::Result<Option<u32>> {
     let before = rig.stats();
     rig.crash(crash)?;
     ensure!((before.dirty_bytes > 0) == forgets, "{before}");
-    Ok(Some(Wal::recover(&rig.path("wal"))?))
+    Wal::recover(&rig.path("wal"))
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_wal_that_forgets_fsync_loses_what_it_acknowledged() -> anyhow::Result<()> {
     let mut left = Vec::new();
     for crash in crashes(6) {
-        let Some(survivors) = survivors(true, crash)? else { return Ok(()) };
+        let survivors = survivors(true, crash)?;
         left.push(survivors);
     }
     println!("of {RECORDS} records not fsynced there were after the crashes: {left:?}");
@@ -77,17 +78,19 @@ fn a_wal_that_forgets_fsync_loses_what_it_acknowledged() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_wal_that_fsyncs_loses_nothing() -> anyhow::Result<()> {
     for crash in crashes(6) {
-        let Some(survivors) = survivors(false, crash)? else { return Ok(()) };
+        let survivors = survivors(false, crash)?;
         ensure!(survivors == RECORDS, "expected {RECORDS} records after {crash:?}, but there are {survivors}");
     }
     Ok(())
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_wal_that_fsyncs_on_a_disk_that_lies_loses_all() -> anyhow::Result<()> {
-    let Some(rig) = Rig::new()? else { return Ok(()) };
+    let rig = Rig::new()?;
     let mut wal = Wal::create(&rig.path("wal"), false)?;
     wal.append(0)?;
     rig.ask("lie on")?;

@@ -19,7 +19,7 @@ const URL: &str = "s3://orders-archive/ticketrail";
 const CLUSTER_ID: &str = "8a481372773e4425775933bc0122dc14";
 
 pub(super) fn lose(operator: &Operator) -> anyhow::Result<Figures> {
-    let s3 = S3::start_on(NODE)?.context("expected the S3 server `weed`")?;
+    let s3 = S3::start_on(NODE)?;
     let (url, lost) = (s3.url("ticketrail"), operator.until_whole(3)?.cluster_id);
     fs::write("bucket.env", s3.env().iter().map(|(name, value)| format!("{name}={value}\n")).collect::<String>())?;
     operator.follow("bucket")?;

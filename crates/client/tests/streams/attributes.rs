@@ -36,6 +36,7 @@ async fn handled(inbox: PostgresInbox, sql: &'static str) -> (String, String) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_handler_has_the_level_and_the_timeout_that_were_chosen() {
     let (database, db) = installed().await;
     let options = "options='-c default_transaction_isolation=serializable -c statement_timeout=1s'";
@@ -56,6 +57,7 @@ async fn a_handler_has_the_level_and_the_timeout_that_were_chosen() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_table_lock_that_comes_after_the_snapshot_is_refused_but_not_those_of_ddl() {
     let (database, db) = installed().await;
     let tables = "CREATE TABLE seats (id int PRIMARY KEY); CREATE TABLE events (day int) PARTITION BY LIST (day)";
@@ -77,6 +79,7 @@ async fn a_table_lock_that_comes_after_the_snapshot_is_refused_but_not_those_of_
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_handler_that_changes_its_path_leaves_each_marker_in_the_same_inbox() {
     let (database, db) = installed().await;
     let tenant = format!("CREATE SCHEMA tenant; SET search_path = tenant; {} RESET ALL", PostgresInbox::SCHEMA);
@@ -93,6 +96,7 @@ async fn a_handler_that_changes_its_path_leaves_each_marker_in_the_same_inbox() 
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_path_to_another_inbox_is_taken_back_or_refused() {
     let (database, db) = installed().await;
     for schema in ["app", "tenant"] {
@@ -136,6 +140,7 @@ fn a_path_is_taken_back_also_with_settings_from_the_environment() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_timeout_cancels_the_statement_of_its_handler() {
     let (mut database, _) = installed().await;
     let (port, certificate) = database.with_tls().await;
@@ -158,6 +163,7 @@ async fn a_timeout_cancels_the_statement_of_its_handler() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn no_message_is_leased_to_wait_for_a_connection() {
     let (database, _db) = installed().await;
     let server = Server::start(Duration::from_secs(30)).await;
@@ -172,6 +178,7 @@ async fn no_message_is_leased_to_wait_for_a_connection() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn no_message_is_leased_while_another_worker_has_all_connections() {
     let (database, _db) = installed().await;
     let server = Server::start(Duration::from_secs(4)).await;
@@ -188,6 +195,7 @@ async fn no_message_is_leased_while_another_worker_has_all_connections() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_install_hides_no_inbox_and_leaves_tables_that_are_in_use_as_they_are() {
     let (database, mut db) = installed().await;
     let old = "DROP INDEX ticketrail_inbox_age; DROP TRIGGER ticketrail_outbox_order ON ticketrail_outbox";
@@ -215,6 +223,7 @@ async fn an_install_hides_no_inbox_and_leaves_tables_that_are_in_use_as_they_are
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_outbox_is_in_the_transaction_that_it_is_given_or_refuses() {
     let (database, mut db) = installed().await;
     let client = Client::builder().address("127.0.0.1:1").connect().expect("a client that makes no call");

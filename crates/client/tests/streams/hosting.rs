@@ -14,6 +14,7 @@ async fn count(inbox: &PostgresInbox, key: &str) -> Result<u64, InboxError> {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_inbox_depends_on_no_default_of_the_database_and_on_no_session() {
     let mut database = Database::start().await;
     let admin = database.connect().await;

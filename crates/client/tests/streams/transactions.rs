@@ -196,6 +196,7 @@ impl Drop for Victim {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_inbox_in_a_database_keeps_the_contract() {
     let database = Database::start().await;
     let inbox = PostgresInbox::connect(&database.config()).expect("an inbox");
@@ -207,6 +208,7 @@ async fn an_inbox_in_a_database_keeps_the_contract() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_change_and_its_record_are_one_transaction() {
     let shop = Shop::open(LEASE).await;
     let working = shop.work(LONG_TIMEOUT);
@@ -235,6 +237,7 @@ async fn a_change_and_its_record_are_one_transaction() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_handler_that_overlooks_a_failed_statement_has_failed() {
     let shop = Shop::open(LEASE).await;
     let working = shop.work(LONG_TIMEOUT);
@@ -245,6 +248,7 @@ async fn a_handler_that_overlooks_a_failed_statement_has_failed() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_undo_waits_for_a_call_that_still_runs() {
     let shop = Shop::open(LEASE).await;
     let working = shop.work(LONG_TIMEOUT);
@@ -261,6 +265,7 @@ async fn an_undo_waits_for_a_call_that_still_runs() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_change_without_its_record_is_rolled_back() {
     if let Ok(places) = std::env::var(VICTIM) {
         return Victim::work(&places).await;
@@ -278,6 +283,7 @@ async fn a_change_without_its_record_is_rolled_back() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_worker_that_stands_still_does_not_hold_up_the_undo() {
     if let Ok(places) = std::env::var(VICTIM) {
         return Victim::work(&places).await;
@@ -298,6 +304,7 @@ async fn a_worker_that_stands_still_does_not_hold_up_the_undo() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn what_a_killed_worker_did_elsewhere_is_undone_when_its_time_out_is_over() {
     if let Ok(places) = std::env::var(VICTIM) {
         return Victim::work(&places).await;

@@ -368,6 +368,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs openssl"]
     async fn nodes_of_one_authority_meet_and_strangers_are_refused() {
         let (dir, clock) = (made(), Clock::system());
         let own = |name| load(dir.path(), name, &["ours"], clock.clone()).expect("a certificate");
@@ -395,6 +396,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs openssl"]
     async fn a_peer_without_a_certificate_is_refused() {
         let dir = made();
         let certificate = || load(dir.path(), "b", &["ours"], Clock::system()).expect("a certificate");
@@ -445,6 +447,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs openssl"]
     async fn a_wrong_clock_and_an_old_certificate_are_told_with_both_times() {
         let dir = made();
         let right = load(dir.path(), "a", &["ours"], Clock::system()).expect("a certificate");
@@ -465,6 +468,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs openssl"]
     fn a_certificate_that_peers_would_refuse_is_not_taken() {
         let dir = made();
         let flaw = |name: &str, authority| load(dir.path(), name, &[authority], Clock::system()).expect_err("a flaw");
@@ -480,6 +484,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "needs openssl"]
     async fn a_new_certificate_counts_for_new_connections() {
         let dir = made();
         let load = |name, authority| load(dir.path(), name, &[authority], Clock::system()).expect("a certificate");

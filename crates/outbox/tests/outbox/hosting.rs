@@ -16,6 +16,7 @@ const TRACES: &str = "SELECT concat_ws(' ', pg_backend_pid(), \
                       (SELECT string_agg(mode, ' ') FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()))";
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_relay_works_through_a_pooler_and_leaves_nothing_on_its_connections() {
     let shop = Shop::open("1").await;
     let pooler = Pooler::start(&shop.database).await;
@@ -57,6 +58,7 @@ async fn the_relay_works_through_a_pooler_and_leaves_nothing_on_its_connections(
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn fewer_shards_strand_no_row_whatever_the_isolation() {
     let shop = Shop::open("4").await;
     shop.change("ALTER DATABASE postgres SET default_transaction_isolation = 'serializable'").await;
@@ -97,6 +99,7 @@ async fn fewer_shards_strand_no_row_whatever_the_isolation() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_byte_that_is_no_character_holds_up_no_other_row() {
     let shop = Shop::open("1").await;
     for (name, encoding, expected, refused) in [
@@ -128,6 +131,7 @@ async fn a_byte_that_is_no_character_holds_up_no_other_row() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_silent_database_is_given_up_and_its_relay_takes_no_singleton() {
     let shop = Shop::open("1").await;
     let closed = Firewall::start(&shop.database, "rail outbox").await;

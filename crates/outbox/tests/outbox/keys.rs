@@ -10,6 +10,7 @@ use ticketrail_poll::{until_async, until_some};
 use crate::shop::{ROW, Shop, by_aggregate};
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_full_key_delays_its_own_rows_and_loses_none() {
     let shop = Shop::open("1").await;
     let keyed = QueueConfig::default().key_by("group").key_max_depth(2);
@@ -54,6 +55,7 @@ async fn published_up_to(shop: &Shop, last: &str) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_full_key_with_more_rows_than_a_pass_holds_up_only_their_aggregates() {
     let shop = marketplace().await;
     shop.change(
@@ -79,6 +81,7 @@ async fn a_full_key_with_more_rows_than_a_pass_holds_up_only_their_aggregates() 
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn sends_and_starts_of_an_sdk_pass_a_full_key() {
     let mut shop = marketplace().await;
     let step = Step::queue("print", "labels").key("input.seller");

@@ -40,6 +40,7 @@ async fn bodies(client: &Client) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn rows_follow_the_commits_and_keep_their_order_within_a_transaction() {
     let (_database, [first, second, look]) = open().await;
     run(&first, &["BEGIN;", &send("'a'", "1"), &send("NULL", "2")].concat()).await;
@@ -53,6 +54,7 @@ async fn rows_follow_the_commits_and_keep_their_order_within_a_transaction() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_row_keeps_its_id_unless_it_is_overtaken_in_its_aggregate() {
     let (_database, [first, second, look]) = open().await;
     run(&first, &["BEGIN;", &send("'a'", "1")].concat()).await;
@@ -69,6 +71,7 @@ async fn a_row_keeps_its_id_unless_it_is_overtaken_in_its_aggregate() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn nested_inserts_and_a_second_outbox_keep_the_order() {
     let (_database, [first, second, look]) = open().await;
     let schema = ticketrail_client::outbox::SCHEMA;
@@ -90,6 +93,7 @@ async fn nested_inserts_and_a_second_outbox_keep_the_order() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_commit_waits_only_for_one_of_the_same_aggregate() {
     let (_database, [first, second, look]) = open().await;
     // A cursor `WITH HOLD` runs its query after all deferred triggers, so the first commit stops there.
@@ -118,6 +122,7 @@ async fn a_commit_waits_only_for_one_of_the_same_aggregate() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_deferred_check_that_waits_for_another_writer_is_no_deadlock() {
     let (_database, [first, second, look]) = open().await;
     run(&second, "BEGIN; SELECT FROM orders FOR UPDATE").await;
@@ -130,6 +135,7 @@ async fn a_deferred_check_that_waits_for_another_writer_is_no_deadlock() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn serializable_writers_do_not_conflict_through_the_outbox() {
     let (_database, clients) = open().await;
     for round in 0..8 {
@@ -143,6 +149,7 @@ async fn serializable_writers_do_not_conflict_through_the_outbox() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn two_transactions_may_write_more_aggregates_than_postgres_has_locks() {
     let (_database, [first, second, look]) = open().await;
     let all = |series: &str| {
@@ -173,6 +180,7 @@ async fn is_locked_at_call(first: &Client, second: &Client) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_upgraded_outbox_locks_at_the_call_until_its_owner_changes_that() {
     let (_database, [first, second, look]) = open().await;
     assert!(!is_locked_at_call(&first, &second).await);

@@ -26,6 +26,7 @@ use crate::shop::{ROW, Shop, by_aggregate};
 const DEDUP_WINDOW: Duration = Duration::from_secs(1);
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_transaction_that_commits_late_is_not_left_out_and_one_that_is_rolled_back_is() {
     let shop = Shop::open("1").await;
     let relay = shop.relay("1s", &[]);
@@ -58,6 +59,7 @@ async fn a_transaction_that_commits_late_is_not_left_out_and_one_that_is_rolled_
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_row_is_sent_once_though_its_relay_died_before_the_mark_and_none_ran_until_the_dedup_window_was_over() {
     let shop = Shop::open("1").await;
     let settings = QueueConfig::default().dedup_window(DEDUP_WINDOW);
@@ -98,6 +100,7 @@ async fn a_row_is_sent_once_though_its_relay_died_before_the_mark_and_none_ran_u
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_row_that_postgres_takes_for_unsent_is_not_added_again() {
     let shop = Shop::open("1").await;
     let relay = shop.relay("1s", &[]);
@@ -144,6 +147,7 @@ async fn place_orders(database: String, first: u32, orders: u32) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn whatever_is_killed_each_committed_row_arrives_once_and_in_order() {
     LocalSet::new().run_until(kill_one_after_the_other()).await;
 }
@@ -190,6 +194,7 @@ async fn kill_one_after_the_other() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_second_relay_waits_and_goes_on_at_once_when_the_first_is_stopped() {
     let shop = Shop::open("1").await;
     let first = shop.relay("1h", &[]);
@@ -206,6 +211,7 @@ async fn a_second_relay_waits_and_goes_on_at_once_when_the_first_is_stopped() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_relay_that_stood_still_sends_nothing_that_another_one_has_sent() {
     let shop = Shop::open("1").await;
     let mut other = shop.database.connect().await;
@@ -229,6 +235,7 @@ async fn a_relay_that_stood_still_sends_nothing_that_another_one_has_sent() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn what_is_refused_holds_up_no_other_queue_and_is_not_overtaken() {
     let shop = Shop::open("1").await;
     let admin = shop.client.admin();
@@ -287,6 +294,7 @@ async fn what_is_refused_holds_up_no_other_queue_and_is_not_overtaken() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_million_old_rows_slow_nothing_down_and_are_purged() {
     let shop = Shop::open("1").await;
     // As a backup brings them back: rows first, and then the key and the trigger.
@@ -333,6 +341,7 @@ fn get(address: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_lag_is_a_metric_and_grows_while_nothing_arrives() {
     let shop = Shop::open("1").await;
     assert!(shop.outbox(&["install"]).stderr.ends_with(b"already exists, with shards: 1\n"));
@@ -365,6 +374,7 @@ async fn the_lag_is_a_metric_and_grows_while_nothing_arrives() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_body_that_no_server_takes_holds_up_no_other_row() {
     let shop = Shop::open("1").await;
     let large = "INSERT INTO ticketrail_outbox (queue, body) VALUES ('orders', repeat('x', 16777217)); \
@@ -388,6 +398,7 @@ async fn a_body_that_no_server_takes_holds_up_no_other_row() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_database_has_one_home_and_moves_only_on_purpose() {
     let shop = Shop::open("1").await;
     let relay = shop.relay("1s", &[]);
@@ -419,6 +430,7 @@ const READS: &str = "SELECT seq_tup_read::bigint + (SELECT sum(idx_tup_read)::bi
                      WHERE relname = 'ticketrail_outbox') FROM pg_stat_user_tables WHERE relname = 'ticketrail_outbox'";
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_burst_after_the_statistics_were_made_is_sent_as_fast_as_any() {
     let shop = Shop::open("1").await;
     // PostgreSQL must not make new ones meanwhile.
@@ -456,6 +468,7 @@ async fn a_burst_after_the_statistics_were_made_is_sent_as_fast_as_any() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_locked_row_holds_up_no_other() {
     let shop = Shop::open("1").await;
     let mut other = shop.database.connect().await;
@@ -488,6 +501,7 @@ async fn a_locked_row_holds_up_no_other() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_number_of_shards_changes_in_order() {
     let shop = Shop::open("1").await;
     let relay = shop.relay("1s", &[]);
@@ -516,6 +530,7 @@ async fn the_number_of_shards_changes_in_order() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_relay_says_what_is_wrong_with_the_database() {
     let shop = Shop::open("1").await;
     let role = format!("{} options='-c role=relay'", shop.database.config());
@@ -569,6 +584,7 @@ async fn a_relay_says_what_is_wrong_with_the_database() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_relay_says_what_it_waits_for() {
     let mut shop = Shop::open("1").await;
     let first = shop.relay("1s", &[]);
@@ -585,6 +601,7 @@ async fn a_relay_says_what_it_waits_for() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_purge_finds_old_rows_behind_younger_ones() {
     let shop = Shop::open("1").await;
     shop.change(
@@ -597,6 +614,7 @@ async fn a_purge_finds_old_rows_behind_younger_ones() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_database_may_ask_for_tls() {
     let mut shop = Shop::open("1").await;
     let (port, certificate) = shop.database.with_tls().await;

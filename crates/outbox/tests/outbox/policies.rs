@@ -18,6 +18,7 @@ async fn shop() -> Shop {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_outbox_whose_rows_are_hidden_from_its_functions_locks_at_the_call() {
     let shop = shop().await;
     for (security, locks) in [("ENABLE", 0), ("FORCE", 1)] {
@@ -38,6 +39,7 @@ async fn an_outbox_whose_rows_are_hidden_from_its_functions_locks_at_the_call() 
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_commit_fails_if_a_policy_applies_to_it_but_did_not_to_its_call() {
     let shop = shop().await;
     shop.change("CREATE ROLE other; ALTER TABLE ticketrail_outbox ENABLE ROW LEVEL SECURITY").await;
@@ -50,6 +52,7 @@ async fn a_commit_fails_if_a_policy_applies_to_it_but_did_not_to_its_call() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_row_that_was_locked_at_the_call_keeps_its_id() {
     let shop = Shop::open("1").await;
     shop.change(&format!("{FORCE}; COMMIT; BEGIN ISOLATION LEVEL REPEATABLE READ")).await;
@@ -60,6 +63,7 @@ async fn a_row_that_was_locked_at_the_call_keeps_its_id() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_install_moves_the_sequence_past_rows_that_a_forced_policy_hides() {
     let shop = shop().await;
     shop.change(&format!(
@@ -84,6 +88,7 @@ async fn an_install_moves_the_sequence_past_rows_that_a_forced_policy_hides() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_role_from_which_rows_are_hidden_is_refused_until_a_policy_shows_them() {
     let shop = shop().await;
     shop.change(FORCE).await;
@@ -131,6 +136,7 @@ async fn a_role_from_which_rows_are_hidden_is_refused_until_a_policy_shows_them(
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_role_from_which_a_partition_is_hidden_is_refused() {
     let shop = shop().await;
     shop.change(

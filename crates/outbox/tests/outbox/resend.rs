@@ -38,6 +38,7 @@ async fn relay_all(shop: &Shop) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_restored_cluster_gets_each_lost_row_once_and_in_order() {
     let mut shop = Shop::open("1").await;
     let order = Definition::new("order").deadline(Duration::from_secs(3_600)).step(Step::signal("paid"));
@@ -106,6 +107,7 @@ async fn a_restored_cluster_gets_each_lost_row_once_and_in_order() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_resend_changes_all_rows_or_none_and_says_what_it_cannot_bring_back() {
     let shop = Shop::open("1").await;
     // More than one statement takes, and many with the same time.
@@ -160,6 +162,7 @@ async fn a_resend_changes_all_rows_or_none_and_says_what_it_cannot_bring_back() 
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_saga_that_a_lost_row_starts_is_marked() {
     let mut shop = Shop::open("1").await;
     let order = Definition::new("order").deadline(Duration::from_secs(3_600)).step(Step::signal("paid"));

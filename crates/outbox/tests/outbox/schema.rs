@@ -11,6 +11,7 @@ pub(crate) fn install(shop: &Shop, args: &[&str]) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_outbox_of_a_release_is_upgraded_in_its_own_schema_and_works_until_then() {
     let shop = Shop::open("1").await;
     shop.change("DROP SCHEMA public CASCADE; CREATE SCHEMA public").await;
@@ -46,6 +47,7 @@ async fn the_outbox_of_a_release_is_upgraded_in_its_own_schema_and_works_until_t
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn each_part_that_is_dropped_comes_back() {
     let shop = Shop::open("1").await;
     let parts = "SELECT (SELECT count(*) FROM pg_class WHERE starts_with(relname, 'ticketrail')) \
@@ -77,6 +79,7 @@ async fn each_part_that_is_dropped_comes_back() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_table_of_a_release_that_is_restored_alone_locks_at_once_and_gets_its_sequence_back() {
     let shop = Shop::open("1").await;
     shop.change(
@@ -105,6 +108,7 @@ async fn the_table_of_a_release_that_is_restored_alone_locks_at_once_and_gets_it
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn any_role_moves_a_sequence_that_is_behind_and_none_moves_it_back() {
     let shop = Shop::open("1").await;
     shop.change("CREATE ROLE clerk; SELECT setval('ticketrail_outbox_id', 29)").await;
@@ -140,6 +144,7 @@ async fn any_role_moves_a_sequence_that_is_behind_and_none_moves_it_back() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_outbox_whose_schema_is_renamed_stops_using_the_one_that_has_its_old_name() {
     let shop = Shop::open("1").await;
     shop.change("SELECT setval('ticketrail_outbox_id', 29)").await;
@@ -155,6 +160,7 @@ async fn an_outbox_whose_schema_is_renamed_stops_using_the_one_that_has_its_old_
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_owner_can_repair_an_outbox_that_an_administrator_has_upgraded() {
     let shop = Shop::open("1").await;
     shop.change("CREATE ROLE keeper; DROP SCHEMA public CASCADE; CREATE SCHEMA public AUTHORIZATION keeper").await;
@@ -167,6 +173,7 @@ async fn the_owner_can_repair_an_outbox_that_an_administrator_has_upgraded() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_table_that_is_moved_to_another_schema_keeps_its_parts_and_its_users_triggers() {
     let shop = Shop::open("4").await;
     shop.change(
@@ -190,6 +197,7 @@ async fn a_table_that_is_moved_to_another_schema_keeps_its_parts_and_its_users_t
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_shards_change_in_the_tables_schema_when_another_is_first_on_the_path() {
     let shop = Shop::open("1").await;
     shop.change("CREATE SCHEMA shop").await;
@@ -200,6 +208,7 @@ async fn the_shards_change_in_the_tables_schema_when_another_is_first_on_the_pat
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_home_that_stays_behind_beside_a_view_follows_the_table_and_its_functions() {
     let shop = Shop::open("1").await;
     shop.change(
@@ -215,6 +224,7 @@ async fn a_home_that_stays_behind_beside_a_view_follows_the_table_and_its_functi
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_shards_of_a_moved_table_do_not_change_until_its_parts_have_followed_it() {
     let shop = Shop::open("1").await;
     shop.change(
@@ -229,6 +239,7 @@ async fn the_shards_of_a_moved_table_do_not_change_until_its_parts_have_followed
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_outbox_of_a_release_keeps_its_locks_when_its_table_is_dropped_and_made_again() {
     let shop = Shop::open("1").await;
     shop.change("DROP SCHEMA public CASCADE; CREATE SCHEMA public").await;
@@ -239,6 +250,7 @@ async fn the_outbox_of_a_release_keeps_its_locks_when_its_table_is_dropped_and_m
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_relay_that_waits_for_an_install_does_not_hold_the_home() {
     let shop = Shop::open("1").await;
     let _relay = shop.relay("1m", &["--probe", "0"]);
@@ -252,6 +264,7 @@ async fn a_relay_that_waits_for_an_install_does_not_hold_the_home() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn rows_that_are_restored_from_an_outbox_with_fewer_shards_arrive_first_and_once() {
     let shop = Shop::open("4").await;
     let rows = "INSERT INTO ticketrail_outbox (queue, aggregate, body) SELECT 'orders', $1 || n, $2 FROM generate_series(1, $3) AS n";
@@ -270,6 +283,7 @@ async fn rows_that_are_restored_from_an_outbox_with_fewer_shards_arrive_first_an
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_running_relay_moves_misplaced_rows_before_it_sends_them() {
     let shop = Shop::open("4").await;
     let rows = "INSERT INTO ticketrail_outbox (queue, aggregate, body) SELECT 'orders', 'o-' || n, '' FROM generate_series(1, 20) AS n";
@@ -283,6 +297,7 @@ async fn a_running_relay_moves_misplaced_rows_before_it_sends_them() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_role_that_may_not_upgrade_the_outbox_waits_for_no_writer() {
     let shop = Shop::open("1").await;
     shop.change("DROP SCHEMA public CASCADE; CREATE SCHEMA public").await;
@@ -297,6 +312,7 @@ async fn a_role_that_may_not_upgrade_the_outbox_waits_for_no_writer() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_parts_follow_the_tables_to_a_new_owner_or_the_install_fails() {
     let shop = Shop::open("1").await;
     let [seller, buyer] =
@@ -325,6 +341,7 @@ async fn the_parts_follow_the_tables_to_a_new_owner_or_the_install_fails() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_owners_repair_waits_for_no_reader_of_the_sequence() {
     let shop = Shop::open("1").await;
     shop.change("DROP INDEX ticketrail_outbox_waiting").await;
@@ -334,6 +351,7 @@ async fn the_owners_repair_waits_for_no_reader_of_the_sequence() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn the_parts_of_a_new_outbox_belong_to_the_role_that_an_event_trigger_gives_its_table_to() {
     let shop = Shop::open("1").await;
     shop.change(

@@ -17,7 +17,7 @@ use ticketrail_postgres::Database;
 /// The program under test.
 fn rail(args: &[&str]) -> Command {
     let program = std::env::var_os("TICKETRAIL_TEST_RAIL_BIN")
-        .expect("expected the path of a built `rail` in TICKETRAIL_TEST_RAIL_BIN; run `cargo xtask test`");
+        .expect("TICKETRAIL_TEST_RAIL_BIN names a built `rail`, as under `cargo xtask ignored`");
     let mut command = Command::new(program);
     command.args(args).env_remove("TICKETRAIL_TEST_RAIL_BIN");
     command

@@ -15,6 +15,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 const DAY: Duration = Duration::from_secs(24 * 3_600);
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn time_waits_for_the_outbox_and_each_test_node_takes_it_over() {
     let database = Database::start().await;
     let mut connection = database.connect().await;
@@ -40,6 +41,7 @@ async fn time_waits_for_the_outbox_and_each_test_node_takes_it_over() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn an_advance_names_each_row_that_is_not_forwarded_once() {
     let database = Database::start().await;
     let server = Server::start_with_database(&database.config()).await.expect("a node");
@@ -56,6 +58,7 @@ async fn an_advance_names_each_row_that_is_not_forwarded_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs the program rail"]
 async fn one_advance_runs_all_retries_and_runs_in_order_and_a_running_handler_keeps_its_lease() {
     let server = Server::start().await.expect("a node");
     let toml = "[queues.flaky]\nmax_attempts = 20\nfailure_window = \"1d\"\n[queues.slow]\n[queues.limited]\ndispatch_rate = 0.01\n";
@@ -85,6 +88,7 @@ async fn one_advance_runs_all_retries_and_runs_in_order_and_a_running_handler_ke
 }
 
 #[tokio::test]
+#[ignore = "needs the program rail"]
 async fn an_advance_skips_the_rest_of_a_slot() {
     let server = Server::start().await.expect("a node");
     let client = server.client().expect("a client");
@@ -102,6 +106,7 @@ async fn an_advance_skips_the_rest_of_a_slot() {
 }
 
 #[tokio::test]
+#[ignore = "needs the program rail"]
 async fn an_advance_fails_if_the_work_never_ends() {
     let server = Server::start().await.expect("a node");
     let client = server.client().expect("a client");
@@ -122,6 +127,7 @@ async fn an_advance_fails_if_the_work_never_ends() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_real_node_keeps_its_time_and_its_outbox() {
     let shop = Shop::open("1").await;
     let refused = shop.client.admin().advance_clock(MINUTE, MINUTE).await.expect_err("real time");
@@ -140,6 +146,7 @@ async fn a_real_node_keeps_its_time_and_its_outbox() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_change_that_can_never_be_made_is_refused_and_holds_up_no_other() {
     let shop = Shop::open("1").await;
     let definition = ticketrail_client::saga::Definition::new("order")

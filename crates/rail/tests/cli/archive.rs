@@ -52,6 +52,7 @@ fn place() -> (tempfile::TempDir, PathBuf) {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_purge_is_undone_by_a_restore_until_its_time() {
     let server = Server::start(&["--console", "true"]);
     server.until_it_keeps_an_audit_log();

@@ -5,6 +5,7 @@ use std::process::Command;
 use crate::server::Server;
 
 #[test]
+#[ignore = "needs curl"]
 fn the_page_about_curl_works_as_it_is_written() {
     let page = include_str!("../../../../docs/how-to/http-api.md");
     let script = page.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).expect("a script");

@@ -26,6 +26,7 @@ fn promotes_without_loss(server: &Server, url: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn a_hand_over_is_called_off_only_through_its_archive_and_needs_an_archiver() {
     let server = Server::start(&["--console", "true"]);
     let (mut archiver, url) = archiver(&server);

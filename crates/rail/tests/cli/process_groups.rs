@@ -150,6 +150,7 @@ fn the_guard_ends_the_groups_of_a_rail_that_is_killed_or_stands_still() {
 
 /// `strace` holds `rail` up for a second whenever it has started a process. Each command kills its `rail` as soon as it can.
 #[test]
+#[ignore = "needs strace"]
 fn the_guard_knows_a_command_before_it_runs() {
     let server = server();
     server.rail(&["msg", "send", "jobs", "x"]).ends(0);

@@ -29,6 +29,7 @@ fn without_worker(server: &Server) -> Vec<String> {
 
 /// One test for all views, because a queue is flagged only after 10 s.
 #[test]
+#[ignore = "needs curl"]
 fn a_queue_of_steps_without_a_worker_is_flagged_everywhere() {
     let server = Server::start(&["--console", "true"]);
     let trip = |queue: &str| {

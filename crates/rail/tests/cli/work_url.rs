@@ -247,6 +247,7 @@ fn a_status_can_say_that_the_service_is_unavailable() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_service_that_cannot_be_reached_or_trusted_is_unavailable() {
     let server = server();
     let dir = server.dir.path();

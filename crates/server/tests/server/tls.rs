@@ -28,6 +28,7 @@ fn showing(server: &Server, name: &str) -> Client {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn clients_are_encrypted_and_known_by_their_certificates() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path();
@@ -73,6 +74,7 @@ async fn clients_are_encrypted_and_known_by_their_certificates() {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn a_renewed_certificate_counts_without_a_restart() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path();
@@ -95,6 +97,7 @@ async fn a_renewed_certificate_counts_without_a_restart() {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn a_server_that_waits_for_its_cluster_says_so_encrypted() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path();
@@ -139,6 +142,7 @@ async fn curl(server: &Server, arguments: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
 async fn the_http_port_is_encrypted_but_for_probes_and_metrics() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path();

@@ -94,6 +94,7 @@ impl Graph {
             }
             if let Some((_, owners)) = ONLY.iter().find(|(package, _)| *package == to)
                 && !owners.contains(&from)
+                && !(arrow.test && from == "ticketrail")
             {
                 breaches.push(format!("{from} -> {to}: expected only {owners:?} to use {to}, but {from} names it"));
             }

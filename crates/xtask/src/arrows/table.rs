@@ -56,7 +56,7 @@ pub(super) const CRATES: &[Row] = &[
     Row {
         package: "ticketrail-input",
         uses: &[],
-        outside: Some(&["encoding_rs", "humantime", "jiff", "serde", "serde-saphyr", "serde_json", "toml"]),
+        outside: Some(&["encoding_rs", "humantime", "jiff", "serde", "serde-saphyr", "serde_json", "strsim", "toml"]),
         outside_in_tests: &[],
         never_reaches: &["tokio", "tonic", "librocksdb-sys"],
     },
@@ -386,7 +386,6 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
             "ticketrail-archive",
             "ticketrail-conninfo",
             "ticketrail-outbox",
-            "ticketrail-console",
             "ticketrail-quickcart",
             "ticketrail",
         ],
@@ -396,10 +395,15 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
     ("ticketrail-demo", &["ticketrail-node", "ticketrail-server", "ticketrail-outbox"]),
     ("ticketrail-pages", &["ticketrail-proto", "ticketrail-server", "ticketrail"]),
     ("ticketrail-baselines", &["ticketrail"]),
-    ("ticketrail-browser", &["ticketrail-console", "ticketrail-cluster-tests"]),
-    ("ticketrail-s3", &["ticketrail-cluster-tests"]),
+    ("ticketrail-browser", &["ticketrail", "ticketrail-cluster-tests"]),
+    ("ticketrail-s3", &["ticketrail", "ticketrail-cluster-tests"]),
+    // The tests `console`, `cluster` and `deployment` start `rail`, so they belong to its package.
+    ("ticketrail-cluster-tests", &["ticketrail"]),
+    ("ticketrail-console", &["ticketrail"]),
+    ("ticketrail-disk", &["ticketrail"]),
+    ("ticketrail-storage", &["ticketrail"]),
     // Whether each new field of a request raises its format.
-    ("ticketrail-core", &["ticketrail-baselines"]),
+    ("ticketrail-core", &["ticketrail-baselines", "ticketrail"]),
     // The page of errors: each reason has its meaning there, and `rail` says what to do.
     ("ticketrail-proto", &["ticketrail"]),
     (
@@ -412,7 +416,7 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
     ("ticketrail-history", &["ticketrail-core"]),
 ];
 
-/// Packages from outside that only some crates may name in their Cargo.toml.
+/// Packages from outside that only some crates may name in their Cargo.toml. The tests of `rail` may name any.
 pub(super) const ONLY: &[(&str, &[&str])] = &[
     ("rocksdb", &["ticketrail-storage"]),
     ("object_store", &["ticketrail-archive"]),
@@ -428,7 +432,7 @@ pub(super) const ONLY: &[(&str, &[&str])] = &[
     ("async-nats", &["ticketrail-peers"]),
     ("axum", &["ticketrail-server", "ticketrail-console"]),
     ("maud", &["ticketrail-console"]),
-    ("prometheus-client", &["ticketrail-server"]),
+    ("prometheus-client", &["ticketrail-server", "ticketrail"]),
     ("opentelemetry", &["ticketrail-server", "ticketrail-client", "ticketrail-rust-driver"]),
     ("opentelemetry_sdk", &["ticketrail-server"]),
     ("opentelemetry-otlp", &["ticketrail-server"]),

@@ -76,7 +76,7 @@ pub(super) fn check_sboms(workspace: &Workspace, dist: &Path) -> Result<(), Stri
     let sboms = files::below(dist)?
         .into_iter()
         .filter(|file| ["cdx.json", "cyclonedx.json"].iter().any(|end| name(file).ends_with(end)));
-    let mut python = Command::new(packages::release_tools(workspace)?.join("python3"));
+    let mut python = Command::new(packages::program(workspace, "python3")?);
     output(python.args(["-c", VALIDATE]).args(sboms).current_dir(dist)).map(drop)
 }
 
@@ -97,6 +97,6 @@ pub(super) fn check_notices(dist: &Path) -> Result<(), String> {
 
 pub(super) fn check_for_pypi(workspace: &Workspace, dist: &Path) -> Result<(), String> {
     let packages = artifacts(dist)?.into_iter().filter(|file| is_for_pypi(name(file)));
-    let mut twine = Command::new(packages::release_tools(workspace)?.join("twine"));
+    let mut twine = Command::new(packages::program(workspace, "twine")?);
     output(twine.args(["check", "--strict"]).args(packages).current_dir(dist)).map(drop)
 }

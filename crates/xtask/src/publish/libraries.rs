@@ -30,7 +30,7 @@ pub(super) fn crates(workspace: &Workspace, _: &Release) -> Result<(), String> {
 
 /// PyPI accepts a file again if it is the same.
 pub(super) fn pypi(workspace: &Workspace, release: &Release) -> Result<(), String> {
-    let mut twine = Command::new(packages::release_tools(workspace)?.join("twine"));
+    let mut twine = Command::new(packages::program(workspace, "twine")?);
     twine.args(["upload", "--non-interactive", "--disable-progress-bar", "--username", "__token__"]);
     succeeds(twine.args(release.artifacts(registries::is_for_pypi)))
 }

@@ -19,16 +19,16 @@ const FAILURE_MARKS: [&str; 4] = ["FAIL", "not ok ", "✖ ", "[ERROR]"];
 const EXPLANATION: usize = 4;
 
 /// A program that has ended.
-pub(super) struct Ran {
+pub(crate) struct Ran {
     /// Its stdout and stderr.
-    pub(super) lines: Vec<String>,
+    pub(crate) lines: Vec<String>,
     /// How it ended, if not well.
     problem: Option<String>,
 }
 
 impl Ran {
     /// Runs `command`, and gives each line to `show` as it comes.
-    pub(super) fn of(command: Command, show: impl Fn(&str)) -> Ran {
+    pub(crate) fn of(command: Command, show: impl Fn(&str)) -> Ran {
         let mut lines = Vec::new();
         let problem = Ran::run(command, |line| {
             show(&line);
@@ -55,15 +55,15 @@ impl Ran {
     }
 
     /// Fails unless it ended well.
-    pub(super) fn succeeded(&self) -> Result<(), String> {
+    pub(crate) fn succeeded(&self) -> Result<(), String> {
         self.problem.as_ref().map_or(Ok(()), |problem| Err(self.explain(problem)))
     }
 
-    /// Its results. A run without any counts as one failure, and so does a bad end without a failed test. With `strict`, each
-    /// skipped test is a failure.
-    pub(super) fn tally(&self, strict: bool) -> Tally {
+    /// Its results. A run without any counts as one failure, and so does a bad end without a failed test. So does each
+    /// skipped test.
+    pub(crate) fn tally(&self) -> Tally {
         let [passed, failed, skipped] = self.lines.iter().rev().find_map(|line| counts(line)).unwrap_or_default();
-        let failed = failed + if strict { skipped } else { 0 };
+        let failed = failed + skipped;
         let problem = match &self.problem {
             _ if failed > 0 => format!("{failed} failed"),
             Some(problem) => problem.clone(),
@@ -112,8 +112,8 @@ mod tests {
     fn the_last_summary_line_counts() {
         let ran = shell("echo '1 passed, 0 failed'; echo '7 passed, 0 failed'; echo 'a late warning' >&2");
         assert_eq!(ran.lines.len(), 3);
-        assert_eq!(ran.tally(true), Tally { passed: 7, ..Tally::default() });
-        assert_eq!(shell("echo '7 passed, 2 failed'; exit 1").tally(false).counts(), (7, 2, 0));
+        assert_eq!(ran.tally(), Tally { passed: 7, ..Tally::default() });
+        assert_eq!(shell("echo '7 passed, 2 failed'; exit 1").tally().counts(), (7, 2, 0));
     }
 
     #[test]
@@ -125,16 +125,16 @@ mod tests {
             ("echo 'all 7 passed, 0 failed'", (0, 1, 0)),
             ("true", (0, 1, 0)),
         ] {
-            let tally = shell(script).tally(false);
+            let tally = shell(script).tally();
             assert_eq!((tally.counts(), tally.failures.len()), (counts, 1), "{script}");
         }
-        assert_eq!(Ran::of(Command::new("/no/such/tasks"), |_| {}).tally(false).counts(), (0, 1, 0));
+        assert_eq!(Ran::of(Command::new("/no/such/tasks"), |_| {}).tally().counts(), (0, 1, 0));
     }
 
     #[test]
-    fn under_ci_a_skip_is_a_failure() {
+    fn a_skip_is_a_failure() {
         let ran = shell("echo '7 passed, 0 failed, 2 skipped'");
-        assert_eq!((ran.tally(false).counts(), ran.tally(true).counts()), ((7, 0, 2), (7, 2, 2)));
+        assert_eq!(ran.tally().counts(), (7, 2, 2));
     }
 
     #[test]

@@ -1,7 +1,5 @@
 //! The SDKs below `sdks/`.
 
-use crate::packages::Toolchain;
-
 /// The folder of all SDKs but Rust's, in the checkout and in the target folder.
 pub(crate) const FOLDER: &str = "sdks";
 
@@ -38,12 +36,13 @@ impl Sdk {
         Sdk::named(name)
     }
 
-    pub(super) fn toolchain(self) -> Toolchain {
+    /// The program of its toolchain that its tasks start.
+    pub(super) fn toolchain(self) -> &'static str {
         match self {
-            Sdk::Java => Toolchain::Java,
-            Sdk::TypeScript => Toolchain::Node,
-            Sdk::Python => Toolchain::Python,
-            Sdk::Go => Toolchain::Go,
+            Sdk::Java => "mvn",
+            Sdk::TypeScript => "npm",
+            Sdk::Python => "python3",
+            Sdk::Go => "go",
         }
     }
 

@@ -2,17 +2,16 @@
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use super::results::Ran;
 use super::sdk::{FOLDER, Sdk};
-use crate::packages::Environment;
 use crate::report::Report;
+use crate::setup::find_program;
 use crate::tally::Tally;
-use crate::tally::skips_are_failures;
-use crate::workspace::{RAIL_BIN, Workspace, without_our_manifest};
+use crate::workspace::{RAIL_BIN, Workspace};
 
 /// The environment variable that tells `tasks` where to keep its tools and what it builds.
 const OUT: &str = "TICKETRAIL_SDK_OUT";
@@ -21,48 +20,29 @@ const OUT: &str = "TICKETRAIL_SDK_OUT";
 const AT_ONCE: usize = 2;
 
 /// SDKs whose toolchains are there.
+#[derive(Clone)]
 pub(crate) struct Sdks<'a> {
     pub(super) workspace: &'a Workspace,
     usable: Vec<Sdk>,
-    environment: Environment,
+    /// A folder that comes first on PATH.
+    programs: Option<PathBuf>,
 }
 
 impl<'a> Sdks<'a> {
-    /// Finds or installs the toolchains of `wanted`, as a step of `report`. An SDK without its toolchain is skipped.
+    /// The SDKs in `wanted`. One whose toolchain is not on PATH is left out, and is a failure in `report`.
     pub(crate) fn prepare(workspace: &'a Workspace, wanted: &[Sdk], report: &mut Report) -> Self {
-        let mut sdks = Sdks { workspace, usable: Vec::new(), environment: Environment::default() };
-        if wanted.is_empty() {
-            return sdks;
+        let (usable, missing): (Vec<Sdk>, Vec<Sdk>) =
+            wanted.iter().partition(|sdk| find_program(sdk.toolchain()).is_some());
+        for sdk in missing {
+            let problem = format!("`{}` not found; CONTRIBUTING.md lists the toolchains", sdk.toolchain());
+            report.tests("SDKs: toolchains", || Ok(failure(sdk, &problem)));
         }
-        report.tests("SDKs: toolchains", || {
-            let mut tally = Tally::default();
-            for &sdk in wanted {
-                match sdk.toolchain().ensure(workspace) {
-                    Ok(environment) => {
-                        sdks.usable.push(sdk);
-                        sdks.environment.add(environment);
-                    }
-                    Err(problem) if skips_are_failures() => tally.add(failure(sdk, &problem)),
-                    Err(problem) => {
-                        eprintln!("skipped: {FOLDER}/{}: {problem}", sdk.name());
-                        tally.skipped += 1;
-                    }
-                }
-            }
-            Ok(tally)
-        });
-        sdks
+        Sdks { workspace, usable, programs: None }
     }
 
-    /// Those that were not skipped, and whose build or packing has not failed.
+    /// Those whose build or packing has not failed.
     pub(crate) fn usable(&self) -> &[Sdk] {
         &self.usable
-    }
-
-    /// Those of them that are `wanted`.
-    pub(crate) fn only(&self, wanted: impl Fn(Sdk) -> bool) -> Sdks<'a> {
-        let usable = self.usable.iter().copied().filter(|sdk| wanted(*sdk)).collect();
-        Sdks { workspace: self.workspace, usable, environment: self.environment.clone() }
     }
 
     /// The folder with one folder of build output for each SDK.
@@ -72,15 +52,16 @@ impl<'a> Sdks<'a> {
 
     /// Puts the programs in `folder` on PATH of all later commands.
     pub(crate) fn add_programs(&mut self, folder: &Path) {
-        self.environment.add_folder(folder.into());
+        self.programs = Some(folder.into());
     }
 
-    /// A call of `program` at the root, which finds all toolchains.
+    /// A call of `program` at the root.
     pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
-        let mut command = Command::new(program);
-        command.current_dir(self.workspace.root()).stdin(Stdio::null());
-        without_our_manifest(&mut command);
-        self.environment.apply(&mut command);
+        let mut command = self.workspace.command(program);
+        if let Some(folder) = &self.programs {
+            let path = std::env::var_os("PATH").unwrap_or_default();
+            command.env("PATH", [folder.as_os_str(), &path].join(OsStr::new(":")));
+        }
         command
     }
 
@@ -95,9 +76,9 @@ impl<'a> Sdks<'a> {
         self.each("generate", report, |sdk| outcome(sdk, self.task(sdk, "generate")));
     }
 
-    /// Runs the linters and type checkers, as a step of `report`. Returns the SDKs that passed.
-    pub(crate) fn lint(&self, report: &mut Report) -> Vec<Sdk> {
-        self.each("lint", report, |sdk| outcome(sdk, self.task(sdk, "lint")))
+    /// Runs the linters and type checkers, as a step of `report`.
+    pub(crate) fn lint(&self, report: &mut Report) {
+        self.each("lint", report, |sdk| outcome(sdk, self.task(sdk, "lint")));
     }
 
     /// Runs the task `record-api` or `check-api` with `folders`, as a step of `report`.
@@ -114,9 +95,9 @@ impl<'a> Sdks<'a> {
         self.usable = self.each("build", report, |sdk| outcome(sdk, self.task(sdk, "build")));
     }
 
-    /// Runs the unit tests of what is built, as a step of `report`. Returns the SDKs that passed.
-    pub(crate) fn test(&self, rail: &Path, report: &mut Report) -> Vec<Sdk> {
-        self.counted("unit tests", "test", rail, report)
+    /// Runs the unit tests of what is built, as a step of `report`.
+    pub(crate) fn test(&self, rail: &Path, report: &mut Report) {
+        self.counted("unit tests", "test", rail, report);
     }
 
     /// Builds the example shops, as a step of `report`.
@@ -130,15 +111,15 @@ impl<'a> Sdks<'a> {
     }
 
     /// Runs a task that ends with `N passed, N failed`.
-    fn counted(&self, step: &str, task: &str, rail: &Path, report: &mut Report) -> Vec<Sdk> {
+    fn counted(&self, step: &str, task: &str, rail: &Path, report: &mut Report) {
         self.each(step, report, |sdk| {
             let mut command = self.task(sdk, task);
             command.env(RAIL_BIN, rail);
             let ran = Ran::of(command, |_| {});
             // The output is shown at its end, so that it does not mix with that of others.
             println!("-- {FOLDER}/{}\n{}", sdk.name(), ran.lines.join("\n"));
-            ran.tally(skips_are_failures()).of(&format!("{FOLDER}/{}", sdk.name()))
-        })
+            ran.tally().of(&format!("{FOLDER}/{}", sdk.name()))
+        });
     }
 
     /// Writes the packages into `dist`, as a step of `report`. Some have the program `rail`, and the files in `notices`.

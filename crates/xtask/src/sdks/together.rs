@@ -9,20 +9,16 @@ use super::sdk::Sdk;
 use super::tasks::Sdks;
 use super::{Languages, RUST};
 use crate::report::Report;
-use crate::tally::skips_are_failures;
 use crate::workspace::{GetRail, RAIL_BIN, Workspace, become_program};
 
 /// The program that runs the suite.
 pub(super) const RUNNER: &str = "conformance";
 
-/// Its package.
-pub(crate) const RUNNER_PACKAGE: &str = "ticketrail-conformance";
-
 /// The driver of the Rust SDK.
 const RUST_DRIVER: &str = "rust-driver";
 
 /// Its package.
-pub(crate) const RUST_DRIVER_PACKAGE: &str = "ticketrail-rust-driver";
+const RUST_DRIVER_PACKAGE: &str = "ticketrail-rust-driver";
 
 /// The option of `quickcart demo` that names the folder with the workers in other languages.
 pub(crate) const POLYGLOT: &str = "--polyglot";
@@ -59,19 +55,19 @@ impl<'a> Conformance<'a> {
         drivers(self.rust_driver.as_deref(), self.sdks.usable(), &self.sdks.out())
     }
 
-    /// Runs the cases with each driver, as a step of `report`. `options` are the runner's. Returns whether all passed.
-    pub(super) fn cases(&self, options: &[String], report: &mut Report) -> bool {
+    /// Runs the cases with each driver, as a step of `report`. `options` are the runner's.
+    pub(super) fn cases(&self, options: &[String], report: &mut Report) {
         let mut command = self.command();
         command.args(options).args(self.drivers());
-        counted("conformance", command, report)
+        counted("conformance", command, report);
     }
 
-    /// Checks that the suite fails drivers that are broken on purpose, as a step of `report`. Returns whether it does.
-    pub(super) fn bites(&self, report: &mut Report) -> bool {
-        let Some(driver) = &self.rust_driver else { return false };
+    /// Checks that the suite fails drivers that are broken on purpose, as a step of `report`.
+    pub(super) fn bites(&self, report: &mut Report) {
+        let Some(driver) = &self.rust_driver else { return };
         let mut command = self.command();
         command.arg("--bites").arg(driver);
-        counted("broken drivers", command, report)
+        counted("broken drivers", command, report);
     }
 
     /// Runs the tutorial in each language, as a step of `report`.
@@ -94,10 +90,8 @@ fn drivers(rust: Option<&Path>, sdks: &[Sdk], out: &Path) -> Vec<OsString> {
 }
 
 /// Runs a program that ends with `N passed, N failed`, and shows its output as it comes.
-fn counted(name: &str, command: Command, report: &mut Report) -> bool {
-    report.tests(&format!("SDKs: {name}"), || {
-        Ok(Ran::of(command, |line| println!("{line}")).tally(skips_are_failures()).of(name))
-    })
+fn counted(name: &str, command: Command, report: &mut Report) {
+    report.tests(&format!("SDKs: {name}"), || Ok(Ran::of(command, |line| println!("{line}")).tally().of(name)));
 }
 
 /// Runs each example shop while its processes are killed, and audits its ledger, as a step of `report`.

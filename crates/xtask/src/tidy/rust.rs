@@ -26,6 +26,9 @@ pub(super) fn long_files(tree: &Tree) -> Vec<String> {
         .collect()
 }
 
+/// How the reason of an ignored test begins. The gate and `soak` run these tests.
+const NEEDS: &str = "#[ignore = \"needs ";
+
 /// Returns one line for each breach.
 pub(super) fn breaches(tree: &Tree) -> Vec<String> {
     let mut breaches = Vec::new();
@@ -40,10 +43,9 @@ pub(super) fn breaches(tree: &Tree) -> Vec<String> {
             for word in LEFTOVERS.iter().filter(|word| has_word(code, word)) {
                 breaches.push(format!("{path}:{number}: expected finished code, but it has `{word}`"));
             }
-            if code.contains("#[ignore") {
-                breaches.push(format!(
-                    "{path}:{number}: expected every test to run, but one is ignored; mend or delete it"
-                ));
+            if code.contains("#[ignore") && !file.text.lines().nth(number - 1).is_some_and(|line| line.contains(NEEDS))
+            {
+                breaches.push(format!("{path}:{number}: a test may be ignored only for what it needs: {NEEDS}…\"]"));
             }
             if test && sleeps(code) && path != POLL_FILE {
                 breaches.push(format!(
@@ -82,6 +84,7 @@ mod tests {
         {
             assert_eq!(check("crates/a/src/lib.rs", text).len(), 1, "{text}");
         }
+        assert!(check("crates/a/src/lib.rs", "\n#[ignore = \"needs root\"]").is_empty());
         assert!(check("crates/a/src/lib.rs", "// todo!\nlet x = \"dbg!\";").is_empty());
     }
 

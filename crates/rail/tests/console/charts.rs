@@ -8,6 +8,7 @@ use crate::site::Site;
 const VALUES: &str = "document.querySelector('.plot .values')?.textContent";
 
 #[tokio::test]
+#[ignore = "needs a browser"]
 async fn a_chart_shows_its_values_to_a_mouse_a_finger_and_the_keyboard_while_it_is_live() {
     let site = Site::open().await;
     site.client.queue("orders").send("espresso").await.expect("sent");

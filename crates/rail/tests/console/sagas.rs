@@ -97,6 +97,7 @@ async fn the_first_page_warns_of_schedules_as_the_check_does() {
 }
 
 #[tokio::test]
+#[ignore = "needs a browser"]
 async fn eight_parallel_steps_fit_on_a_screen_of_1280_pixels_and_on_a_phone() {
     let site = Site::open().await;
     define(&site, (0..8).map(|number| Step::queue(format!("reserve-the-hotel-{number}"), "q").after([]))).await;

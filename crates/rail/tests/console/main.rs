@@ -203,6 +203,7 @@ async fn below_a_path_every_link_and_form_stays_below_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs a browser"]
 async fn an_open_page_says_that_its_node_is_gone_and_recovers() {
     let site = Site::open().await;
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -296,6 +297,7 @@ async fn it_stands_beside_the_other_pages_of_a_server() {
 }
 
 #[tokio::test]
+#[ignore = "needs a browser"]
 async fn in_a_browser_numbers_are_live_and_the_keyboard_finds_an_order() {
     let site = Site::open().await;
     fill(&site.client).await;
@@ -323,6 +325,7 @@ async fn in_a_browser_numbers_are_live_and_the_keyboard_finds_an_order() {
 }
 
 #[tokio::test]
+#[ignore = "needs a browser"]
 async fn with_the_keyboard_alone_an_order_is_found_and_dead_letters_go_back() {
     let site = Site::open().await;
     fill(&site.client).await;
@@ -367,6 +370,7 @@ const MANY: usize = 1_000;
 const PATIENCE: Duration = Duration::from_secs(5);
 
 #[tokio::test]
+#[ignore = "needs a browser"]
 async fn with_a_thousand_queues_every_page_is_quick_and_fits_on_a_phone() {
     let site = Site::open().await;
     fill(&site.client).await;

@@ -16,6 +16,8 @@ use ticketrail_console::{Accounts, Hosting, Locker, Lockers, Login, Refusal};
 use ticketrail_oidc::Issuer;
 use tower::ServiceExt as _;
 
+const RAIL: &str = env!("CARGO_BIN_EXE_rail");
+
 /// What our own pages say of themselves.
 pub(crate) const ORIGIN: &str = "http://localhost:8080";
 
@@ -52,7 +54,7 @@ async fn ask(router: Router, request: Request<Body>) -> (StatusCode, String) {
 impl Site {
     /// Starts a node with a console.
     pub(crate) async fn open() -> Self {
-        let server = Server::start().await.expect("a server");
+        let server = Server::start_program(RAIL).await.expect("a server");
         Self { client: server.client().expect("a client"), router: router(server.address()), server }
     }
 
@@ -82,10 +84,9 @@ impl Site {
 
     /// What `rail` says to a command, as a shell runs it.
     pub(crate) fn rail(&self, command: &str) -> String {
-        let program = std::env::var_os("TICKETRAIL_TEST_RAIL_BIN").unwrap_or_else(|| "rail".into());
         let script = format!("rail() {{ \"$0\" \"$@\"; }}\n{command}");
         let mut shell = Command::new("sh");
-        shell.args(["-c", &script]).arg(program).env("TICKETRAIL_ADDR", self.server.address()).stdin(Stdio::null());
+        shell.args(["-c", &script]).arg(RAIL).env("TICKETRAIL_ADDR", self.server.address()).stdin(Stdio::null());
         let output = shell.output().expect("a shell");
         String::from_utf8_lossy(&output.stderr).into_owned()
     }

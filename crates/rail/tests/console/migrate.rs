@@ -287,6 +287,7 @@ async fn only_an_operator_of_the_definition_gets_a_button() {
 }
 
 #[tokio::test]
+#[ignore = "needs a browser"]
 async fn on_a_phone_the_question_fits_and_its_command_is_understood() {
     let site = forgetful(["o-1"]).await;
     store(&site, pay().undo("refunds.of-the-card-payments.eu-central"), "accept").await;

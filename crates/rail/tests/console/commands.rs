@@ -10,6 +10,7 @@ use crate::site::{ORIGIN, Site};
 use crate::stuck::{shop, strand};
 
 #[tokio::test]
+#[ignore = "needs a browser"]
 async fn a_copied_command_keeps_its_flags_its_saga_and_the_typed_reason() {
     let (site, id, reason) = (shop().await, "it's  --give-up --reason WHY", "-50% \u{202e}'off'");
     strand(&site, id, "DECLINED").await;

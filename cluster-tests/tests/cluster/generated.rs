@@ -20,6 +20,7 @@ use tonic::{Code, Status};
 
 use self::request::{Generator, Method};
 use self::wire::call;
+use crate::turns;
 
 /// Calls at one time.
 const AT_ONCE: usize = 16;
@@ -30,6 +31,7 @@ const WITNESS: &str = "witness";
 
 #[test]
 fn generated_requests_harm_nobody() -> anyhow::Result<()> {
+    let _turn = turns::together();
     let seconds = size("TICKETRAIL_TEST_GENERATED_SECONDS", 8)?;
     let seed = size("TICKETRAIL_TEST_SEED", fastrand::u64(..))?;
     println!("seed {seed}");

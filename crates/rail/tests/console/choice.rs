@@ -128,6 +128,7 @@ async fn a_chosen_saga_in_backoff_is_retried_but_not_marked_as_done() {
 }
 
 #[tokio::test]
+#[ignore = "needs a browser"]
 async fn a_choice_survives_live_updates_and_takes_in_no_later_row() {
     let site = Site::open().await;
     define(&site, [Step::signal("accept")]).await;
