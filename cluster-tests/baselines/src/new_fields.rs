@@ -4,16 +4,13 @@
 //! The requests are built as bytes from the schemas, so this test needs no change when a field is added.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use ticketrail_core::Entry;
 
 use crate::facts::Facts;
-use crate::release::Release;
 use crate::schema::{Member, Types, types};
-use crate::stored;
+use crate::{last_release, root, stored};
 
-const HOME: &str = env!("CARGO_MANIFEST_DIR");
 const REQUEST: &str = "core::Request";
 /// How often a path may pass through one type. This bounds types that hold themselves.
 const NESTING: usize = 2;
@@ -115,7 +112,7 @@ impl<'a> Schemas<'a> {
 
 /// The paths of the additions since `release` that leave a request within the formats of that release.
 fn unguarded(release: &Facts) -> BTreeSet<String> {
-    let today = stored::observe(&Path::new(HOME).join("../..")).expect("today's schema");
+    let today = stored::observe(&root()).expect("today's schema");
     let newest = newest_format(release);
     let mut paths = BTreeSet::new();
     for is_crowded in [false, true] {
@@ -134,20 +131,22 @@ fn unguarded(release: &Facts) -> BTreeSet<String> {
 }
 
 fn newest_format(schema: &Facts) -> u64 {
-    // A constant that only names another one has no number.
-    types(schema)["entry formats"].keys().filter_map(|format| format.parse().ok()).max().expect("a format")
+    types(schema)["entry formats"].keys().map(|format| number(format)).max().expect("a format")
 }
 
-/// The schema of the release with the highest format. It counts once it is recorded, so before `releases.txt` lists it.
-fn newest_release() -> Facts {
-    let releases = Release::all(Path::new(HOME)).expect("the releases");
-    let schemas = releases.iter().filter(|release| !release.is_first()).map(|release| release.baseline("stored"));
-    schemas.map(|schema| schema.expect("a schema")).max_by_key(newest_format).expect("a release")
+fn released() -> Facts {
+    last_release::schema(&root()).expect("the schema of the last release")
+}
+
+fn released_without(members: &[&str]) -> Facts {
+    let schema = released().text();
+    let kept: Vec<&str> = schema.lines().filter(|line| !members.iter().any(|name| line.contains(name))).collect();
+    Facts::parse(&kept.join("\n"))
 }
 
 #[test]
 fn each_addition_to_a_request_raises_its_format() {
-    let paths = unguarded(&newest_release());
+    let paths = unguarded(&released());
     assert!(
         paths.is_empty(),
         "expected `Command::format` to return the newest format for a request with any of these, whatever else it has; see \
@@ -158,10 +157,7 @@ fn each_addition_to_a_request_raises_its_format() {
 /// A field that is removed from the schema of the release looks like a new field that does not raise the format.
 #[test]
 fn a_planted_field_variant_or_value_is_named_on_each_path() {
-    let planted = ["= max_hold_ms:", "= wait_until:", "= Release:", "= Shed:"];
-    let schema = newest_release().text();
-    let kept: Vec<&str> = schema.lines().filter(|line| !planted.iter().any(|name| line.contains(name))).collect();
-    let paths = unguarded(&Facts::parse(&kept.join("\n")));
+    let paths = unguarded(&released_without(&["= max_hold_ms:", "= wait_until:", "= Release:", "= Shed:"]));
     for path in [
         "CreateQueue.settings.max_hold_ms",
         "SetNamespace.defaults.max_hold_ms",
@@ -173,11 +169,9 @@ fn a_planted_field_variant_or_value_is_named_on_each_path() {
     }
 }
 
-/// Keys came with format 11, which 0.3.0 has released. So a new field of a key's rule cannot pass under that format.
+/// Keys came with format 11, which is released. So a new field of a key's rule cannot pass under that format.
 #[test]
 fn a_planted_field_of_a_request_in_a_released_format_is_named() {
-    let mut schema = newest_release();
-    schema.retain(|_, member| !member.starts_with("weight:"));
-    let paths = unguarded(&schema);
+    let paths = unguarded(&released_without(&["= weight:"]));
     assert!(paths.contains("PutKeyRule.rule.weight"), "{paths:#?}");
 }

@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Context as _;
 
-use crate::facts::{Breach, Facts, content_lines};
+use crate::facts::{Facts, content_lines};
 
-/// A field of a message, a value of an enum, or one side of a call.
+/// A field of a message, or a value of an enum.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Member<'a> {
     pub(crate) name: &'a str,
@@ -50,7 +50,8 @@ impl Renamed {
     /// Reads lines of the form `OLD -> NEW`.
     pub(crate) fn parse(text: &str) -> anyhow::Result<Self> {
         let pair = |line: &str| {
-            let (old, new) = line.split_once(" -> ").with_context(|| format!("expected OLD -> NEW, but got {line}"))?;
+            let (old, new) =
+                line.split_once(" -> ").with_context(|| format!("`{line}` is not of the form OLD -> NEW"))?;
             Ok((old.to_owned(), new.to_owned()))
         };
         content_lines(text).map(pair).collect::<anyhow::Result<_>>().map(Self)
@@ -73,14 +74,9 @@ pub(crate) fn types(facts: &Facts) -> Types<'_> {
     types
 }
 
-/// The members of `old` that are gone, are encoded in another way, or have another number. With `member_names`, a member must
-/// also keep its name or be listed there: a number that was given to a new field looks just like a field with a new name.
-pub(crate) fn breaches(
-    old: &Facts,
-    today: &Facts,
-    type_names: &Renamed,
-    member_names: Option<&Renamed>,
-) -> Vec<Breach> {
+/// One line for each member of `old` that is gone, is encoded in another way, or has another number. A member must also keep its
+/// name or be listed as `renamed`: a number that was given to a new field looks just like a field with a new name.
+pub(crate) fn breaches(old: &Facts, today: &Facts, renamed: &Renamed) -> Vec<String> {
     let (old, today, none) = (types(old), types(today), BTreeMap::new());
     let contained: BTreeSet<&str> = old.values().flat_map(|members| members.values().filter_map(|m| m.of)).collect();
     let (inner, outer): (Vec<&str>, Vec<&str>) = old.keys().partition(|name| contained.contains(*name));
@@ -89,9 +85,9 @@ pub(crate) fn breaches(
         if compared.iter().any(|(before, _)| *before == start) {
             continue;
         }
-        let name = type_names.get(start).filter(|name| today.contains_key(name)).unwrap_or(start);
+        let name = renamed.get(start).filter(|name| today.contains_key(name)).unwrap_or(start);
         if !today.contains_key(name) {
-            breaches.insert(Breach::changed(start, "", None));
+            breaches.insert(format!("`{start}` is gone"));
             continue;
         }
         let mut pairs = vec![(start, name)];
@@ -102,19 +98,18 @@ pub(crate) fn breaches(
             let members = today.get(after).unwrap_or(&none);
             for (number, was) in old.get(before).unwrap_or(&none) {
                 let (fact, now) = (format!("{before} #{number}"), members.get(number));
-                let is_named = |now: &Member<'_>| {
-                    now.name == was.name || member_names.is_none_or(|names| names.get(&fact) == Some(now.name))
-                };
+                let is_named = |now: &Member<'_>| now.name == was.name || renamed.get(&fact) == Some(now.name);
                 let moved = members.iter().find(|(other, member)| *other != number && member.name == was.name);
-                match (now, moved) {
-                    (_, Some((other, _))) => {
-                        breaches.insert(Breach::new(&fact, format!("was `{}`, which is now #{other}", was.text())));
+                let change = match (now, moved) {
+                    (_, Some((other, _))) => format!("was `{}`, which is now #{other}", was.text()),
+                    (Some(now), None) if now.kind == was.kind && is_named(now) => {
+                        pairs.extend(was.of.zip(now.of));
+                        continue;
                     }
-                    (Some(now), None) if now.kind == was.kind && is_named(now) => pairs.extend(was.of.zip(now.of)),
-                    (now, None) => {
-                        breaches.insert(Breach::changed(&fact, &was.text(), now.map(|now| now.text()).as_deref()));
-                    }
-                }
+                    (Some(now), None) => format!("was `{}`, but is `{}`", was.text(), now.text()),
+                    (None, None) => format!("is gone; it was `{}`", was.text()),
+                };
+                breaches.insert(format!("`{fact}` {change}"));
             }
         }
     }
@@ -124,7 +119,6 @@ pub(crate) fn breaches(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::facts::told;
 
     const OLD: &str = "\
 Entry #1 = at: uint64
@@ -136,7 +130,7 @@ Part #1 = body: bytes
     fn breaches_with(changes: &[(&str, &str)], renamed: &str) -> Vec<String> {
         let today = changes.iter().fold(OLD.to_owned(), |text, (from, to)| text.replace(from, to));
         let renamed = Renamed::parse(renamed).expect("a list");
-        told(&breaches(&Facts::parse(OLD), &Facts::parse(&today), &renamed, Some(&renamed)))
+        breaches(&Facts::parse(OLD), &Facts::parse(&today), &renamed)
     }
 
     #[test]

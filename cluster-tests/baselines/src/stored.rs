@@ -9,8 +9,9 @@ use anyhow::{Context as _, ensure};
 use regex::Regex;
 
 use crate::facts::Facts;
+use crate::regex;
 use crate::schema::Member;
-use crate::{read, regex, rust_files};
+use crate::source::{read, rust_files};
 
 /// The crates that store something. The client has the inbox of a saga's participant.
 const CRATES: [&str; 4] = ["core", "storage", "node", "client"];
@@ -65,16 +66,6 @@ pub(crate) fn observe(tree: &Path) -> anyhow::Result<Facts> {
         Member { name, kind: "value", of: None }.add_to(&mut facts, set, format);
     }
     Ok(facts)
-}
-
-/// The facts of a release without the entry formats that have no number. Such a line records a second name for a constant, and
-/// nothing that is stored.
-pub(crate) fn without_aliases(release: &Facts) -> Facts {
-    let prefix = format!("{} #", FORMATS.0);
-    let is_alias = |name: &str| name.strip_prefix(&prefix).is_some_and(|number| number.parse::<u32>().is_err());
-    let mut facts = Facts::default();
-    release.iter().filter(|(name, _)| !is_alias(name)).for_each(|(name, value)| facts.set(name, value));
-    facts
 }
 
 fn add_constants(facts: &mut Facts, set: &str, code: &str, wanted: &str) {
@@ -173,8 +164,6 @@ fn add_fields(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::facts::told;
-    use crate::release::Release;
     use crate::schema::{self, Renamed};
 
     const CODE: &str = r#"
@@ -247,25 +236,8 @@ timers #2 = RESUME: value
             ("u16 = 2", "u16 = 3", "`timers #2` was"),
         ] {
             let today = facts(&CODE.replace(from, to)).expect("a schema");
-            let breaches = told(&schema::breaches(&old, &today, &none, Some(&none)));
+            let breaches = schema::breaches(&old, &today, &none);
             assert!(breaches.len() == 1 && breaches[0].starts_with(named), "{to}: {breaches:?}");
-        }
-    }
-
-    #[test]
-    fn the_table_of_features_has_the_formats_of_each_release() {
-        let home = Path::new(env!("CARGO_MANIFEST_DIR"));
-        let today = observe(&home.join("../..")).expect("today's schema");
-        let renamed = Renamed::parse(&read(&home.join("renamed.txt")).expect("a file")).expect("a list");
-        for release in Release::all(home).expect("the releases") {
-            let old = without_aliases(&release.baseline("stored").expect("its schema"));
-            let lost = |today: &Facts| {
-                let breaches = told(&schema::breaches(&old, today, &renamed, Some(&renamed)));
-                breaches.into_iter().filter(|breach| breach.contains(FORMATS.0)).count()
-            };
-            assert_eq!(lost(&today), 0, "{release:?}");
-            let renumbered = Facts::parse(&today.text().replace("formats #8 ", "formats #80 "));
-            assert_eq!(lost(&renumbered), usize::from(!release.is_first()), "{release:?}");
         }
     }
 

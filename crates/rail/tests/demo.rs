@@ -1,9 +1,30 @@
-//! `rail demo`, small: its faults take effect, its audit is clean, its report has the keys of each release, and it cleans up.
+//! `rail demo`, small: its faults take effect, its audit is clean, its report keeps its keys, and it cleans up.
 
-use std::path::Path;
+use std::collections::BTreeSet;
 use std::process::Command;
 
 use serde_json::Value;
+
+/// The keys of each object in the report. Scripts rely on them, and the demo is too slow for the tour of `cargo xtask baselines`.
+const KEYS: [(&str, &str); 5] = [
+    (
+        "",
+        "acknowledged charges_absorbed confirmed dead_lettered exit faults findings finished_twice invalid lost orders \
+         seconds stages",
+    ),
+    (
+        "/faults",
+        "absence connections_cut connections_to_cut leader_kills leader_kills_wanted longest_write_outage_ms \
+         worker_kills worker_kills_wanted",
+    ),
+    ("/faults/absence", "away_ms back_ms log_end node purged snapshots_installed"),
+    ("/faults/leader_kills/0", "new_term next node old_term outage_ms"),
+    (
+        "/stages/0",
+        "acked_without_child acknowledged child_without_ack dead_lettered duplicates_absorbed finished finished_twice \
+         lost redeliveries stage",
+    ),
+];
 
 #[test]
 fn a_small_demo_loses_nothing_and_leaves_nothing() {
@@ -16,8 +37,13 @@ fn a_small_demo_loses_nothing_and_leaves_nothing() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(0), "{said}\n{}", String::from_utf8_lossy(&output.stdout));
     let report: Value = serde_json::from_slice(&output.stdout).expect("json");
-    let baselines = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster-tests/baselines");
-    assert_eq!(ticketrail_baselines::check_demo(&baselines, &report).expect("the baselines"), [""; 0]);
+    let keys = |object: &Value| {
+        let keys: BTreeSet<&str> = object.as_object().expect("an object").keys().map(String::as_str).collect();
+        Vec::from_iter(keys).join(" ")
+    };
+    for (pointer, expected) in KEYS {
+        assert_eq!(keys(report.pointer(pointer).expect(pointer)), expected, "{report}");
+    }
     for none in ["lost", "finished_twice", "findings", "invalid"] {
         assert_eq!(report[none].as_array().map(Vec::len), Some(0), "{none}: {report}");
     }

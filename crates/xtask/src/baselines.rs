@@ -1,132 +1,120 @@
-//! `cargo xtask baselines`: builds what the program in `cluster-tests/baselines` looks at, and runs it. The SDKs in `sdks/` record
-//! and check their own names, with the tasks `record-api` and `check-api`. Those write and read whole files; [`sdk_files`] keeps them as
-//! what each release has changed.
-
-mod sdk_files;
-mod unified_diff;
+//! `cargo xtask baselines`: compares the public surface with its record, and the protos with those of the last release. The program
+//! in `cluster-tests/baselines` and each SDK's task `record-api` write the surface.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
-use crate::files::{Scratch, failed};
+use crate::files::{Scratch, below, copy, failed};
+use crate::packages;
 use crate::report::Report;
 use crate::sdks::{Sdk, Sdks};
-use crate::workspace::{FEATURES, Profile, Workspace, succeeds};
-use crate::{packages, upgrade};
+use crate::workspace::{Profile, Workspace, split_rail, succeeds};
 
 /// The help text.
 pub(crate) const USAGE: &str = "\
-Compares the protos, commands, JSON output, settings, metrics, routes, error reasons, all five SDKs and the schema of
-what is stored with those of each release. Prints a line for each thing that is gone or has changed, and then exits
-with 1. `cargo xtask baselines record 0.4.0` records what the tree adds, as a new release. See docs/compatibility.md.
+Compares the JSON output of `rail`, its export, the routes, the keys of the access file and the names in all five SDKs
+with their record in cluster-tests/baselines/current, and prints any difference. It also runs `buf breaking` against
+the protos of the last release. See docs/compatibility.md.
+
+  update   rewrites that record
+  release  makes today's protos and stored schema those of the last release
+
+  --rail PROGRAM  records this program instead of building one
 ";
 
-/// The folder with one folder for each release.
-const RELEASES: &str = "cluster-tests/baselines/releases";
+/// The record of the public surface.
+const CURRENT: &str = "cluster-tests/baselines/current";
 
-/// The releases that had only the Rust SDK.
-const WITHOUT_SDKS: [&str; 2] = ["f353e50a", "0.1.0"];
+/// The image of the last release's protos. CI has no git history to build it from.
+const RELEASED_PROTOS: &str = "cluster-tests/baselines/last-release/protos.binpb";
+
+/// The strictest rules of buf: all that generated code depends on.
+const BUF_RULES: &str = r#"{"version":"v2","breaking":{"use":["FILE"]}}"#;
 
 /// Checks or records, as `args` say.
 pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, String> {
-    let mut report = Report::default();
-    match args {
-        _ if args.iter().any(|arg| arg == "--help" || arg == "-h") => print!("{USAGE}"),
-        [] => {
-            check_sdks(workspace, &Sdks::prepare(workspace, &Sdk::ALL, &mut report), &mut report);
-            report.step("baselines", || check(workspace));
+    let (mut report, (rail, args)) = (Report::default(), split_rail(args)?);
+    match &args.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        args if args.contains(&"--help") || args.contains(&"-h") => print!("{USAGE}"),
+        [] => check_with(workspace, &Sdks::prepare(workspace, &Sdk::ALL, &mut report), rail, &mut report),
+        ["update"] => {
+            let sdks = Sdks::prepare(workspace, &Sdk::ALL, &mut report);
+            if let Some(today) = surface(workspace, &sdks, rail, &mut report) {
+                replace(&workspace.root().join(CURRENT), &today.0)?;
+            }
         }
-        [verb, release] if verb == "record" => record(workspace, release)?,
-        _ => return Err(format!("expected no argument or `record RELEASE`, but got `{}`", args.join(" "))),
+        ["release"] => {
+            succeeds(program(workspace)?.arg("release"))?;
+            let image = workspace.root().join(RELEASED_PROTOS);
+            succeeds(buf(workspace)?.args(["build", "--exclude-source-info", "--output"]).arg(image))?;
+        }
+        _ => return Err(format!("unknown arguments `{}`; see `cargo xtask help baselines`", args.join(" "))),
     }
     report.into_result().map(|()| ExitCode::SUCCESS)
 }
 
-/// The step of the gate. The program prints the breaches.
-pub(crate) fn check(workspace: &Workspace) -> Result<(), String> {
-    succeeds(&mut program(workspace)?)
+/// Adds the steps of the gate to `report`. They start a node and PostgreSQL.
+pub(crate) fn check(workspace: &Workspace, sdks: &Sdks<'_>, report: &mut Report) {
+    check_with(workspace, sdks, None, report);
 }
 
-/// Compares the names of `sdks` with those of each release, as steps of `report`.
-pub(crate) fn check_sdks(workspace: &Workspace, sdks: &Sdks<'_>, report: &mut Report) {
-    let found = report.step("SDKs: find baselines", || {
-        let whole = Scratch::new("baselines")?;
-        Ok((sdk_folders(&workspace.root().join(RELEASES), &whole.0)?, whole))
+fn check_with(workspace: &Workspace, sdks: &Sdks<'_>, rail: Option<PathBuf>, report: &mut Report) {
+    report.step("buf breaking", || {
+        let image = workspace.root().join(RELEASED_PROTOS);
+        succeeds(buf(workspace)?.args(["breaking", "--config", BUF_RULES, "--against"]).arg(image))
     });
-    if let Some((folders, _whole)) = found {
-        sdks.baselines("check-api", &folders, report);
+    if let Some(today) = surface(workspace, sdks, rail, report) {
+        report.step("baselines: compare", || compare(&workspace.root().join(CURRENT), &today.0));
     }
 }
 
-fn record(workspace: &Workspace, release: &str) -> Result<(), String> {
-    let mut report = Report::default();
-    let sdks = Sdks::prepare(workspace, &Sdk::ALL, &mut report);
-    if sdks.usable().len() < Sdk::ALL.len() {
-        return report.into_result().and(Err("expected the toolchains of all SDKs, but one is missing".to_owned()));
-    }
-    let (newest, whole) = (upgrade::newest_release()?, Scratch::new("baselines")?);
-    // It refuses a release that is recorded already.
-    succeeds(program(workspace)?.args(["record", release]))?;
-    sdks.baselines("record-api", std::slice::from_ref(&whole.0), &mut report);
-    let releases = workspace.root().join(RELEASES);
-    let recorded = report.into_result().and_then(|()| has_all_sdks(release, &whole.0));
-    let recorded = recorded.and_then(|()| sdk_files::store(&releases, release, newest, &whole.0));
-    recorded.map_err(|problem| format!("{problem}\nremove {} before you try again", releases.join(release).display()))
+/// Writes today's surface into a new folder, as steps of `report`. `None`: one of them failed.
+fn surface(workspace: &Workspace, sdks: &Sdks<'_>, rail: Option<PathBuf>, report: &mut Report) -> Option<Scratch> {
+    let today = report.step("baselines: rail and the Rust SDK", || {
+        let today = Scratch::new("surface")?;
+        let rail = rail.map_or_else(|| workspace.build_rail(Profile::Dev), Ok)?;
+        succeeds(program(workspace)?.arg("surface").arg(rail).arg(describe_rust_sdk(workspace)?).arg(&today.0))?;
+        Ok(today)
+    })?;
+    sdks.record_api(&today.0, report).then_some(today)
 }
 
-/// Makes a folder in `whole` with the names of the SDKs, for each release in `releases` that had them.
-fn sdk_folders(releases: &Path, whole: &Path) -> Result<Vec<PathBuf>, String> {
-    let mut folders = Vec::new();
-    for release in fs::read_dir(releases).map_err(failed("read", releases))? {
-        let release = release.map_err(failed("read", releases))?.file_name().to_string_lossy().into_owned();
-        if !WITHOUT_SDKS.contains(&release.as_str()) {
-            let folder = whole.join(&release);
-            sdk_files::restore(releases, &release, &folder)?;
-            has_all_sdks(&release, &folder)?;
-            folders.push(folder);
-        }
-    }
-    folders.sort();
-    Ok(folders)
-}
-
-/// `check-api` skips a folder that has nothing of its language, so a lost baseline would pass.
-fn has_all_sdks(release: &str, folder: &Path) -> Result<(), String> {
-    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-    let has_content = |path: &PathBuf| match fs::read_dir(path) {
-        Ok(mut files) => files.next().is_some(),
-        Err(_) => fs::metadata(path).is_ok_and(|file| file.len() > 0),
-    };
-    let baselines: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(has_content).collect();
-    let is_there = |name: &&str| baselines.iter().any(|path| path.file_prefix().is_some_and(|prefix| prefix == *name));
-    let missing: Vec<&str> = Sdk::ALL.into_iter().map(Sdk::name).filter(|name| !is_there(name)).collect();
-    if missing.is_empty() {
+fn compare(record: &Path, today: &Path) -> Result<(), String> {
+    let diff = Command::new("diff").args(["--recursive", "--new-file", "--unified=1"]).args([record, today]).output();
+    let diff = diff.map_err(|error| format!("cannot run diff: {error}"))?;
+    if diff.status.success() {
         return Ok(());
     }
     Err(format!(
-        "expected the names of each SDK in the baselines of {release}, but there are none of {}",
-        missing.join(", ")
+        "the public surface differs from its record:\n{}hint: if that is intended, run `cargo xtask baselines update`",
+        String::from_utf8_lossy(&[diff.stdout, diff.stderr].concat())
     ))
 }
 
+fn replace(record: &Path, today: &Path) -> Result<(), String> {
+    fs::remove_dir_all(record).map_err(failed("remove", record))?;
+    below(today)?.iter().try_for_each(|file| copy(&today.join(file), &record.join(file)))
+}
+
 fn program(workspace: &Workspace) -> Result<Command, String> {
-    let mut command = Command::new(workspace.build_as_for_tests("baselines", &[])?);
-    command.current_dir(workspace.root()).arg("--tree").arg(workspace.root());
-    command.arg("--rail").arg(workspace.build_rail(Profile::Dev)?);
-    command.arg("--sdk").arg(describe_sdk(workspace)?);
-    command.arg("--buf").arg(packages::program(workspace, "buf")?);
-    Ok(command)
+    Ok(workspace.command(workspace.build_as_for_tests("baselines", &[])?))
+}
+
+fn buf(workspace: &Workspace) -> Result<Command, String> {
+    let mut buf = Command::new(packages::program(workspace, "buf")?);
+    buf.current_dir(workspace.root().join("proto"));
+    Ok(buf)
 }
 
 /// Has rustdoc describe the SDK in JSON, and returns the path of that file.
-fn describe_sdk(workspace: &Workspace) -> Result<PathBuf, String> {
+fn describe_rust_sdk(workspace: &Workspace) -> Result<PathBuf, String> {
     let folder = workspace.target().join("baselines");
     let json = folder.join("ticketrail_client.json");
     // A file from an earlier run must not pass for a new one. There may be none.
-    let _ = std::fs::remove_file(&json);
+    let _ = fs::remove_file(&json);
     let mut cargo = workspace.cargo("test");
-    cargo.args(["--quiet", "--doc", "--package", FEATURES, "--package", "ticketrail-client"]);
+    cargo.args(["--quiet", "--doc", "--workspace"]);
     cargo.env("RUSTDOC", workspace.root().join("cluster-tests/baselines/rustdoc-json"));
     succeeds(cargo.env("TICKETRAIL_TEST_RUSTDOC_JSON", folder)).map(|()| json)
 }
@@ -134,33 +122,20 @@ fn describe_sdk(workspace: &Workspace) -> Result<PathBuf, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::files::{read, write};
+    use crate::files::write;
 
     #[test]
-    fn a_release_with_sdks_has_the_names_of_each() -> Result<(), String> {
-        let (releases, whole) = (Scratch::new("releases")?, Scratch::new("whole-releases")?);
-        let add = |file: &str, text: &str| write(&releases.0.join(file), text);
-        let lacks = |names: &str| sdk_folders(&releases.0, &whole.0).is_err_and(|problem| problem.ends_with(names));
-        add("0.1.0/sdk.txt", "names")?;
-        add("0.2.0/sdk.txt", "names")?;
-        assert!(lacks("none of java, typescript, python, go"));
-        for (file, text) in
-            [("go/api", "names"), ("java.txt", "names"), ("typescript.d.ts", "names"), ("python.json", "")]
-        {
-            add(&format!("0.2.0/sdks/{file}"), text)?;
+    fn any_difference_fails_until_the_record_is_updated() -> Result<(), String> {
+        let scratch = Scratch::new("surfaces")?;
+        let [record, today] = ["record", "today"].map(|name| scratch.0.join(name));
+        write(&record.join("routes.txt"), "/old\n")?;
+        write(&record.join("go.txt"), "func Gone()\n")?;
+        write(&today.join("routes.txt"), "/new\n")?;
+        let problem = compare(&record, &today).expect_err("a difference");
+        for part in ["\n-/old\n+/new\n", "\n-func Gone()\n", "cargo xtask baselines update"] {
+            assert!(problem.contains(part), "{problem}");
         }
-        assert!(lacks("none of python"));
-        add("0.2.0/sdks/python.json", "names")?;
-        assert_eq!(sdk_folders(&releases.0, &whole.0)?, [whole.0.join("0.2.0")]);
-        Ok(())
-    }
-
-    #[test]
-    fn the_recorded_releases_have_the_names_of_each_sdk() -> Result<(), String> {
-        let whole = Scratch::new("recorded-releases")?;
-        sdk_folders(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(RELEASES), &whole.0)?;
-        let go = read(&whole.0.join("0.3.0/go.txt"))?;
-        assert!(go.contains("\nfunc ByID("), "expected a name that 0.3.0 has from 0.2.0");
-        Ok(())
+        replace(&record, &today)?;
+        compare(&record, &today)
     }
 }

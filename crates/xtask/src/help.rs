@@ -181,7 +181,7 @@ impl Command {
             Command::Upgrade => "upgrade [RELEASE]...",
             Command::Kubernetes => "kubernetes [--rail PROGRAM] [STEP]...",
             Command::Interop => "interop [--times N] [--kill-leader 10s]",
-            Command::Baselines => "baselines [record RELEASE]",
+            Command::Baselines => "baselines [update|release]",
             Command::Ignored => "ignored [NAME]...",
             Command::Test
             | Command::Ci
@@ -218,7 +218,7 @@ impl Command {
             Command::Upgrade => "upgrades from each release under load, and rolls back",
             Command::Kubernetes => "the chart on a real one-node Kubernetes, under load",
             Command::Interop => "clients of other projects, unmodified, against real servers",
-            Command::Baselines => "whether all that was released is still there",
+            Command::Baselines => "whether the public surface matches its record",
         }
     }
 

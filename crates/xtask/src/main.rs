@@ -7,7 +7,7 @@
 //!   [`chaos`], [`upgrade`], [`kubernetes`], [`interop`]: one command each;
 //!   [`peers`] (`bench peers`);
 //! - [`sdks`]: the SDKs in other languages, and the conformance suite;
-//! - [`baselines`]: whether all that was released is still there;
+//! - [`baselines`]: whether the public surface matches its record;
 //! - [`dist`]: what a release publishes; [`publish`]: uploads it; [`deny`]: the rules for others' crates;
 //! - [`site`]: the pages in `docs/` as a site; [`screenshot`]: the README's picture of the console;
 //! - [`packages`]: the tools that `.ci/install` installs;

@@ -2,11 +2,11 @@
 //!
 //! - [`sdk`]: which SDKs there are; [`tasks`]: runs their scripts; [`follow`], [`results`]: read and count what those report;
 //! - [`together`]: the conformance suite, the tutorials, QuickCart and the benchmark;
-//! - [`releases`]: the tests of earlier releases; [`arguments`]: the command line.
+//! - [`last_release`]: the pages of the last release; [`arguments`]: the command line.
 
 mod arguments;
 mod follow;
-mod releases;
+mod last_release;
 mod results;
 mod sdk;
 mod tasks;
@@ -41,7 +41,7 @@ It ends with the time of each step and `N passed, N failed`. Cargo checks the Ru
                  --kill-leaders  runs on three nodes, and kills their leader again and again
   tutorials    runs the first-saga tutorial in each language, exactly as its page says
   quickcart    runs QuickCart with workers in all languages, and its audit
-  releases     runs each release's own tests and examples against today's SDKs
+  last-release runs the last release's tutorials and how-to programs against today's code; it needs the git history
 
   --rail PROGRAM  tests against this program instead of building one
 
@@ -102,10 +102,7 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
             sdks.build(&mut report);
             add_quickcart(&sdks, &rail, &mut report);
         }
-        Task::Releases => {
-            sdks.build(&mut report);
-            releases::add(&sdks, &rail, languages.rust, &mut report);
-        }
+        Task::LastRelease => last_release::add(&sdks, &rail, languages.rust, &mut report),
     }
     Ok(report.finish())
 }
@@ -156,7 +153,12 @@ pub(crate) fn add_campaign(workspace: &Workspace, report: &mut Report) {
         suite.tutorials(report);
     }
     add_quickcart(&sdks, &rail, report);
-    releases::add(&sdks, &rail, true, report);
+}
+
+/// Adds the campaign `last-release` to `report`.
+pub(crate) fn add_last_release(workspace: &Workspace, report: &mut Report) {
+    let Some(rail) = build_rail(workspace, report) else { return };
+    last_release::add(&Sdks::prepare(workspace, &Sdk::ALL, report), &rail, true, report);
 }
 
 /// Adds the campaign of the example shops to `report`.

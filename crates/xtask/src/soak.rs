@@ -9,7 +9,7 @@ use crate::{chaos, demo, ignored, interop, kubernetes, packages, peers, planted,
 /// The help text.
 pub(crate) const USAGE: &str = "\
 Runs these campaigns, or those that are named, and ends with the time of each and `N passed, N failed`. A campaign
-counts as one, except for ignored, interop, sdks and shops, whose tests are counted. The drills need root.
+counts as one, except for ignored, interop, sdks, last-release and shops, whose tests are counted. The drills need root.
 
   seeds       the seeds that once found something, and 200 more  (cargo xtask sim --seeds 200)
   matrix      a power cut at each point of each ack of a saga    (cargo xtask sim matrix)
@@ -18,7 +18,8 @@ counts as one, except for ignored, interop, sdks and shops, whose tests are coun
   drills      every drill, with a few rounds of its fault        (cargo xtask chaos --short)
   ignored     the browser, deployment and interop tests          (cargo xtask ignored)
   interop     other projects' clients, also while leaders die    (cargo xtask interop --kill-leader 10s)
-  sdks        kills, tutorials, QuickCart, the releases' tests   (cargo xtask sdks TASK)
+  sdks        kills, tutorials and QuickCart                     (cargo xtask sdks TASK)
+  last-release the programs of the last release's manual         (cargo xtask sdks last-release)
   shops       the example shops: their tests, and under kills    (cluster-tests/shops/soak.py)
   keycloak    the manual's recipe against the real Keycloak      (cluster-tests/tests/sign_in)
   flash-sale  20 s of overload, with each order accounted for    (cargo xtask bench flash-sale)
@@ -29,7 +30,7 @@ counts as one, except for ignored, interop, sdks and shops, whose tests are coun
 The first four are simulated, and run at low priority beside the others. The commands in brackets can run longer.
 ";
 
-const CAMPAIGNS: [&str; 14] = [
+const CAMPAIGNS: [&str; 15] = [
     "seeds",
     "matrix",
     "planted",
@@ -38,6 +39,7 @@ const CAMPAIGNS: [&str; 14] = [
     "ignored",
     "interop",
     "sdks",
+    "last-release",
     "shops",
     "keycloak",
     "flash-sale",
@@ -94,6 +96,9 @@ pub(crate) fn run(workspace: &Workspace, args: &[String]) -> Result<ExitCode, St
         }
         if chosen.contains(&"sdks") {
             sdks::add_campaign(workspace, &mut report);
+        }
+        if chosen.contains(&"last-release") {
+            sdks::add_last_release(workspace, &mut report);
         }
         if chosen.contains(&"shops") {
             sdks::add_shops(workspace, &mut report);

@@ -32,7 +32,7 @@ const PROGRAMS: [&str; 2] = ["rail", "released-sdk"];
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Release {
     pub(crate) name: &'static str,
-    commit: &'static str,
+    pub(crate) commit: &'static str,
     drill: &'static str,
 }
 
@@ -67,11 +67,6 @@ pub(crate) fn releases() -> impl Iterator<Item = Release> {
         let mut words = line.split_whitespace();
         Some(Release { name: words.next()?, commit: words.next()?, drill: words.next()? })
     })
-}
-
-/// The name of the last release in the list.
-pub(crate) fn newest_release() -> Result<&'static str, String> {
-    releases().last().map(|release| release.name).ok_or_else(|| "expected a release in releases.txt".to_owned())
 }
 
 fn chosen(names: &[String]) -> Result<Vec<Release>, String> {
@@ -157,12 +152,11 @@ mod tests {
     }
 
     #[test]
-    fn each_release_has_baselines_and_a_fixture() {
+    fn each_release_has_a_fixture() {
         let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../cluster-tests");
         for Release { name, .. } in releases() {
-            for part in [format!("baselines/releases/{name}"), format!("fixtures/releases/{name}.tar.gz")] {
-                assert!(tests.join(&part).exists(), "expected cluster-tests/{part}");
-            }
+            let part = format!("fixtures/releases/{name}.tar.gz");
+            assert!(tests.join(&part).exists(), "expected cluster-tests/{part}");
         }
     }
 

@@ -394,7 +394,6 @@ pub(super) const IN_TESTS: &[(&str, &[&str])] = &[
     // Ports that no other test takes while a server is down.
     ("ticketrail-demo", &["ticketrail-node", "ticketrail-server", "ticketrail-outbox"]),
     ("ticketrail-pages", &["ticketrail-proto", "ticketrail-server", "ticketrail"]),
-    ("ticketrail-baselines", &["ticketrail"]),
     ("ticketrail-browser", &["ticketrail", "ticketrail-cluster-tests"]),
     ("ticketrail-s3", &["ticketrail", "ticketrail-cluster-tests"]),
     // The tests `console`, `cluster` and `deployment` start `rail`, so they belong to its package.

@@ -18,7 +18,7 @@ pub(super) enum Task {
     Conformance,
     Tutorials,
     Quickcart,
-    Releases,
+    LastRelease,
 }
 
 const TASKS: [(&str, Task); 7] = [
@@ -28,7 +28,7 @@ const TASKS: [(&str, Task); 7] = [
     ("conformance", Task::Conformance),
     ("tutorials", Task::Tutorials),
     ("quickcart", Task::Quickcart),
-    ("releases", Task::Releases),
+    ("last-release", Task::LastRelease),
 ];
 
 /// The languages that take part.

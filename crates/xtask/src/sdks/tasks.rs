@@ -81,13 +81,14 @@ impl<'a> Sdks<'a> {
         self.each("lint", report, |sdk| outcome(sdk, self.task(sdk, "lint")));
     }
 
-    /// Runs the task `record-api` or `check-api` with `folders`, as a step of `report`.
-    pub(crate) fn baselines(&self, task: &str, folders: &[PathBuf], report: &mut Report) {
-        self.each(task, report, |sdk| {
-            let mut command = self.task(sdk, task);
-            command.args(folders);
+    /// Writes the public names into `folder`, as a step of `report`. Returns whether all SDKs have done so.
+    pub(crate) fn record_api(&self, folder: &Path, report: &mut Report) -> bool {
+        let recorded = self.each("record-api", report, |sdk| {
+            let mut command = self.task(sdk, "record-api");
+            command.arg(folder);
             outcome(sdk, command)
         });
+        recorded == Sdk::ALL
     }
 
     /// Builds the SDKs, their drivers and QuickCart's workers, as a step of `report`.
