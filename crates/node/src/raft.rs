@@ -502,13 +502,6 @@ impl<R: AsyncRuntime> Membership for Group<R> {
         })
     }
 
-    fn campaign(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            // As in `take_snapshot`.
-            let _ = self.raft.trigger().elect(false).await;
-        })
-    }
-
     fn mark(&self) -> BoxFuture<'_, Result<u64, MembershipChangeError>> {
         Box::pin(async move {
             let written = self.raft.write_blank().await.map_err(not_changed)?;

@@ -361,12 +361,12 @@ impl Peering {
                 self.config().is_founder() && self.identity().is_some_and(|mine| mine.node == self.founding_id())
             };
         if alone {
-            // A voter without peers needs no confirmation.
+            // A voter without peers needs no confirmation. Raft elects it as soon as that is allowed. An explicit campaign on top of
+            // that would begin another term, if it arrived while the vote was still being synced.
             node.cleared.send_replace(true);
             node.membership.allow_elections(true);
         }
         match (initialized, alone, self.identity()) {
-            (true, true, _) => node.membership.campaign().await,
             (false, true, Some(mine)) => {
                 node.membership.found(BTreeMap::from([(mine.node, self.member().clone())])).await?;
             }

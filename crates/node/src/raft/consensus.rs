@@ -156,9 +156,6 @@ pub(crate) trait Membership: Send + Sync + 'static {
     /// Founds the group with these voters and starts an election. Does nothing if the log holds anything.
     fn found(&self, members: BTreeMap<u64, Member>) -> BoxFuture<'_, Result<(), RaftStartError>>;
 
-    /// Starts an election at once.
-    fn campaign(&self) -> BoxFuture<'_, ()>;
-
     /// Puts an empty entry into the log and waits until it is committed. Returns its index, which no other entry ever has.
     fn mark(&self) -> BoxFuture<'_, Result<u64, MembershipChangeError>>;
 

@@ -2,8 +2,28 @@
 
 use ticketrail_core::RequestId;
 use ticketrail_core::reply::SettleOutcome;
+use ticketrail_node::{Disk, Node};
+use ticketrail_poll::until;
 
-use crate::rig::{Rig, body, enqueue, enqueued};
+use crate::rig::{Rig, SOON, body, empty_states, enqueue, enqueued};
+
+/// A second election would come from a race between two threads, so the node starts many times.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_node_needs_one_election_however_long_its_vote_takes_to_sync() {
+    let Rig { mut node, log, state, config, .. } = Rig::start().await;
+    for start in 1..=200 {
+        let before = node.handle().status().term;
+        node.shutdown().await.expect("an orderly stop");
+        log.hold_syncs();
+        let states = (state.clone(), empty_states());
+        node = Node::start(config.clone(), log.clone(), states, Disk::endless()).await.expect("a node");
+        until("a vote that waits for the disk", || log.pending() > 0).await;
+        log.release_syncs();
+        tokio::time::timeout(SOON, node.handle().serving()).await.expect("a leader");
+        assert_eq!(node.handle().status().term, before + 1, "start {start}");
+    }
+    node.shutdown().await.expect("an orderly stop");
+}
 
 #[tokio::test]
 async fn a_repeat_after_a_restart_has_no_second_effect() {
