@@ -182,6 +182,9 @@ features! {
     OrderedDeadlines = 12,
     /// Fences on an operator's change, such as a purge.
     OperatorFences = 12,
+
+    /// Only `give_up` gives up a stuck step. Before, a failure whose text is the call's reason does too.
+    StrictGiveUp = 13,
 }
 
 impl Feature {

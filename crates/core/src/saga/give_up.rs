@@ -41,8 +41,9 @@ pub(crate) fn screen(
     if !is_stuck || saga.graph.pivot.has(at.step) || !txn.header.has(Feature::ExplicitGiveUp) {
         return Ok(false);
     }
+    let is_implicit = !txn.header.has(Feature::StrictGiveUp) && is_implicit_give_up(part, failure);
     match saga.record.open(at).and_then(|open| open.reported_failure) {
-        reported if is_from_operator_tool(part, failure) => Ok(reported == Some(fingerprint(why))),
+        reported if is_implicit => Ok(reported == Some(fingerprint(why))),
         Some(_) => Ok(true),
         None => {
             let obstacle = StepObstacle::Stuck.into();
@@ -51,9 +52,9 @@ pub(crate) fn screen(
     }
 }
 
-/// `rail saga complete --fail` and the console's "Mark as failed" send the operator's reason as the failure's text too. Released
-/// versions of them have no other way to give up a step. No event has this form, and no SDK's signal.
-fn is_from_operator_tool(part: &CompleteStep, failure: &Failure) -> bool {
+/// The form that gives up a step in formats 11 and 12. `rail saga complete --fail` and the console's "Mark as failed" send the
+/// operator's reason as the failure's text too. No event has this form, and no SDK's signal.
+fn is_implicit_give_up(part: &CompleteStep, failure: &Failure) -> bool {
     !part.reason.is_empty() && part.reason == failure.text
 }
 

@@ -312,7 +312,13 @@ fn failure() -> Failure {
 /// A search that found every state would prove nothing.
 #[test]
 fn the_search_tells_what_is_out_of_reach() -> Done {
-    let now = Now { knows_orders: true, gives_up_explicitly: true, limits_running_work: true, ..Now::default() };
+    let now = Now {
+        knows_orders: true,
+        gives_up_explicitly: true,
+        gives_up_strictly: true,
+        limits_running_work: true,
+        ..Now::default()
+    };
     let (fraud, pay) = (step("fraud", "fraud", ""), step("pay", "pay", "void"));
     let (courier, ship) = (SagaStep { optional: true, ..step("courier", "courier", "") }, step("ship", "ship", ""));
     let mut saga = super::model_of(&definition(vec![pay.clone(), courier.clone(), ship.clone()]));

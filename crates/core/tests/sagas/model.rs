@@ -34,6 +34,8 @@ pub(crate) struct Now {
     pub(crate) knows_orders: bool,
     /// It uses one in which only an operator gives up a step.
     pub(crate) gives_up_explicitly: bool,
+    /// It uses one in which an operator needs `give_up` for that.
+    pub(crate) gives_up_strictly: bool,
     /// It uses a format in which the keys of a list's items share its places, and overdue work keeps its slot.
     pub(crate) limits_running_work: bool,
 }

@@ -25,6 +25,8 @@ use crate::words::MORNING;
 pub(crate) const ORDERS_FORMAT: u32 = 10;
 /// The first in which only an operator gives up a step.
 const GIVE_UP_FORMAT: u32 = 11;
+/// The first format in which only `give_up` does.
+pub(crate) const STRICT_GIVE_UP_FORMAT: u32 = 13;
 
 /// The last in which a marked saga goes on without proof. The model knows only those rules for it.
 pub(crate) const BEFORE_CHECKS: UseFormat = UseFormat { format: 11 };
@@ -216,12 +218,14 @@ impl World {
         let Answer::Clock(clock) = self.ask(&Query::Clock)? else { return Err("expected the clock".into()) };
         let knows_orders = self.now.knows_orders || command.format() >= ORDERS_FORMAT;
         let gives_up_explicitly = self.now.gives_up_explicitly || command.format() >= GIVE_UP_FORMAT;
+        let gives_up_strictly = self.now.gives_up_strictly || command.format() >= STRICT_GIVE_UP_FORMAT;
         let limits_running_work = self.now.limits_running_work || command.format() >= 12;
         self.now = Now {
             cluster: clock.cluster.0,
             lease: clock.lease.0,
             knows_orders,
             gives_up_explicitly,
+            gives_up_strictly,
             limits_running_work,
         };
         let reply = outcome.replies.into_iter().next().ok_or("no reply")?;

@@ -20,7 +20,7 @@ impl Saga {
         let report = Failure { code: failure.code.clone(), text: text.clone() };
         let key = (call.step.clone(), call.undo);
         let is_stuck = self.is_stuck_at(&call.step, call.undo);
-        let is_operators = !call.reason.is_empty() && call.reason == failure.text;
+        let is_operators = !now.gives_up_strictly && !call.reason.is_empty() && call.reason == failure.text;
         if call.give_up && !is_stuck {
             return Told::NotStuck;
         }

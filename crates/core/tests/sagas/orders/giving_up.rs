@@ -5,7 +5,7 @@ use ticketrail_core::query::SagaStepState::{GivenUp, Stuck};
 
 use super::*;
 use crate::sagas::histories::{cancel, completed, do_one, is_refused, retry};
-use crate::sagas::world::ORDERS_FORMAT;
+use crate::sagas::world::{ORDERS_FORMAT, STRICT_GIVE_UP_FORMAT};
 
 /// A failure as an SDK or a webhook reports it.
 fn report(step: &str, undo: bool) -> CompleteStep {
@@ -13,7 +13,7 @@ fn report(step: &str, undo: bool) -> CompleteStep {
     CompleteStep { step: step.into(), result, undo, ..CompleteStep::default() }
 }
 
-/// A failure as `rail saga complete --fail` of 0.2.0 sends it.
+/// A failure as `rail saga complete --fail` sends it.
 fn from_rail(step: &str, undo: bool, reason: &str) -> CompleteStep {
     let result = Some(StepResult::Failed(Failure { code: "DECLINED".into(), text: reason.into() }));
     CompleteStep { result, reason: reason.into(), ..report(step, undo) }
@@ -27,8 +27,18 @@ fn call(world: &mut World, call: CompleteStep) -> Result<SagaOutcome, String> {
     change(world, SagaVerb::Complete(call))
 }
 
-fn after_pivot(steps: Vec<SagaStep>) -> Result<World, String> {
-    started([vec![pivot()], steps, vec![step("ship", "ship", "")]].concat(), r#"{"lines": [1]}"#)
+/// The last format in which a failure from `rail` gives up a stuck step.
+const IMPLICIT: UseFormat = UseFormat { format: STRICT_GIVE_UP_FORMAT - 1 };
+
+fn started_in(format: UseFormat, steps: Vec<SagaStep>, input: &str) -> Result<World, String> {
+    let mut world = World::in_format(format)?;
+    define(&mut world, definition(steps))?;
+    start(&mut world, input)?;
+    Ok(world)
+}
+
+fn after_pivot(format: UseFormat, steps: Vec<SagaStep>) -> Result<World, String> {
+    started_in(format, [vec![pivot()], steps, vec![step("ship", "ship", "")]].concat(), r#"{"lines": [1]}"#)
 }
 
 /// A saga with a stuck step or undo, and whether a reported failure has made it so.
@@ -39,7 +49,8 @@ struct Case {
     is_reported: bool,
 }
 
-fn cases() -> Result<Vec<Case>, String> {
+fn cases(format: UseFormat) -> Result<Vec<Case>, String> {
+    let after_pivot = |steps| after_pivot(format, steps);
     let mut cases = Vec::new();
     let mut add = |world, step, undo, is_reported| cases.push(Case { world, step, undo, is_reported });
     let lines = || each("lines", "input.lines", vec![step("pack", "pack", "")]);
@@ -71,7 +82,7 @@ fn cases() -> Result<Vec<Case>, String> {
         add(world, name, false, false);
     }
     for is_reported in [true, false] {
-        let mut world = started(vec![pay(), signal("approve")], "{}")?;
+        let mut world = started_in(format, vec![pay(), signal("approve")], "{}")?;
         do_one(&mut world, "payment.hold")?;
         cancel(&mut world)?;
         match is_reported {
@@ -85,10 +96,11 @@ fn cases() -> Result<Vec<Case>, String> {
 
 #[test]
 fn a_repeated_or_late_failure_changes_nothing() -> Done {
-    for Case { mut world, step, undo, is_reported } in cases()? {
+    for Case { mut world, step, undo, is_reported } in cases(UseFormat::newest())? {
         assert_eq!(step_info(&world, step)?.state, Stuck, "{step}");
         let before = info(&world)?;
-        for failure in [report(step, undo), CompleteStep { reason: "webhook".into(), ..report(step, undo) }] {
+        let with_reason = CompleteStep { reason: "webhook".into(), ..report(step, undo) };
+        for failure in [report(step, undo), with_reason, from_rail(step, undo, "written off")] {
             let outcome = call(&mut world, failure)?;
             match is_reported {
                 true => assert_eq!(outcome, completed(true), "{step}"),
@@ -101,10 +113,11 @@ fn a_repeated_or_late_failure_changes_nothing() -> Done {
 }
 
 #[test]
-fn an_operator_gives_up_a_stuck_step_explicitly_or_with_a_released_rail() -> Done {
-    let forms: [fn(&str, bool) -> CompleteStep; 2] = [explicit, |step, undo| from_rail(step, undo, "written off")];
-    for form in forms {
-        for Case { mut world, step, undo, .. } in cases()? {
+fn an_operator_gives_up_a_stuck_step_explicitly_or_before_format_13_with_a_failure() -> Done {
+    type Form = fn(&str, bool) -> CompleteStep;
+    let implicit: Form = |step, undo| from_rail(step, undo, "written off");
+    for (format, form) in [(UseFormat::newest(), explicit as Form), (IMPLICIT, explicit), (IMPLICIT, implicit)] {
+        for Case { mut world, step, undo, .. } in cases(format)? {
             assert_eq!(call(&mut world, form(step, undo))?, completed(false), "{step}");
             assert_eq!(step_info(&world, step)?.state, GivenUp, "{step}");
             assert_eq!(call(&mut world, explicit(step, undo))?, completed(true), "{step}");
@@ -116,8 +129,8 @@ fn an_operator_gives_up_a_stuck_step_explicitly_or_with_a_released_rail() -> Don
 
 #[test]
 fn a_script_that_repeats_its_failure_through_rail_gives_up_nothing() -> Done {
-    for is_early in [false, true] {
-        let mut world = after_pivot(vec![step("bill", "bill", ""), signal("paid")])?;
+    for (format, is_early) in [IMPLICIT, UseFormat::newest()].into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let mut world = after_pivot(format, vec![step("bill", "bill", ""), signal("paid")])?;
         if is_early {
             call(&mut world, from_rail("paid", false, "no funds"))?;
         }
@@ -133,7 +146,7 @@ fn a_script_that_repeats_its_failure_through_rail_gives_up_nothing() -> Done {
 
 #[test]
 fn only_a_stuck_step_is_given_up() -> Done {
-    let mut world = after_pivot(vec![signal("paid")])?;
+    let mut world = after_pivot(UseFormat::newest(), vec![signal("paid")])?;
     let before = info(&world)?;
     for step in ["confirm", "paid", "ship"] {
         is_refused(&call(&mut world, explicit(step, false))?, "SagaStepNotWaiting");
