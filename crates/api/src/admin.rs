@@ -273,9 +273,6 @@ impl AdminService for AdminApi {
         request: Request<v1::ListQueuesRequest>,
     ) -> Result<Response<v1::ListQueuesResponse>, Status> {
         let timeout = call::timeout(request.metadata());
-        // `rail` up to 0.3.0 prunes by what its lists lack. Later Rust clients always set `require_all`.
-        let is_rust =
-            request.metadata().get("user-agent").is_some_and(|agent| agent.as_encoded_bytes().starts_with(b"tonic/"));
         let v1::ListQueuesRequest {
             namespace,
             page_size,
@@ -297,7 +294,7 @@ impl AdminService for AdminApi {
             let after = field::name_cursor(list, &page_token)?;
             Query::Queues { namespace: field::namespace(namespace)?, after, limit }
         };
-        let handle = if require_all.unwrap_or(is_rust) { &self.handle.with_whole_lists() } else { &self.handle };
+        let handle = if require_all == Some(true) { &self.handle.with_whole_lists() } else { &self.handle };
         let (answer, origin) = call::ask(handle, query, call::freshness(stale_ok), timeout).await?;
         let Answer::Queues(queues) = answer else { return Err(Refusal::mismatch("a page of queues").into()) };
         let next = queues.last().filter(|_| queues.len() >= limit).map(|last| match all_namespaces {

@@ -15,14 +15,11 @@ pub mod connect;
 pub mod metadata;
 #[doc(hidden)]
 pub mod methods;
-mod old_names;
 pub mod reason;
 
 /// The public API, `ticketrail.v1`.
 #[allow(missing_docs, unreachable_pub, clippy::all, rustdoc::all)]
 pub mod v1 {
-    pub use crate::old_names::v1::*;
-
     tonic::include_proto!("ticketrail.v1");
 }
 

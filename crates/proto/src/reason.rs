@@ -5,8 +5,6 @@
 
 use tonic::Code;
 
-pub use crate::old_names::reason::*;
-
 /// The domain of every reason below.
 pub const DOMAIN: &str = "ticketrail";
 

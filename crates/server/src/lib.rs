@@ -11,7 +11,6 @@
 //!   from a backup; [`standby`]: the same from an archive;
 //! - `http`: the port for probes and metrics; `phase`: what the server is doing; `probes`: liveness and readiness;
 //!   `metrics`: the metrics; `traces`: spans for a collector;
-//! - `old_names`: deprecated names of settings and metrics.
 
 mod access;
 pub mod backup;
@@ -26,7 +25,6 @@ mod local;
 mod lockers;
 mod memory;
 mod metrics;
-mod old_names;
 mod peers;
 mod phase;
 mod preload;

@@ -53,7 +53,6 @@ use self::certificates::Certificates;
 use self::page::Family;
 use self::queues::Queues;
 use crate::connections::Ports;
-use crate::old_names;
 use crate::phase::Phase;
 use crate::reload::Files;
 use crate::run::Guards;
@@ -113,18 +112,8 @@ impl Metrics {
         let (dir, low) = (self.data_dir.clone(), self.disk_low_bytes);
         let machine = tokio::task::spawn_blocking(move || machine::families(&dir, low)).await;
         families.extend(machine.context("look at this process and its disk")?);
-        page::write(with_old_names(families)).context("expected to write the metrics, but a figure has no text")
+        page::write(families).context("expected to write the metrics, but a figure has no text")
     }
-}
-
-/// Adds a copy of each renamed family under its old name.
-fn with_old_names(mut families: Vec<Family>) -> Vec<Family> {
-    for metric in old_names::METRICS {
-        let family = families.iter().find(|family| family.name() == metric.new);
-        let copy = family.map(|family| family.copy_as(metric.old, metric.help));
-        families.extend(copy);
-    }
-    families
 }
 
 fn build() -> Family {

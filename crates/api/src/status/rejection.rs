@@ -83,10 +83,7 @@ impl From<&Rejection> for Refusal {
                     "expected a request number from {seen_below} on, but all below are forgotten: the client reported that it \
                      had seen their outcomes"
                 );
-                // `acked_below` is the deprecated name.
-                Refusal::new(Code::FailedPrecondition, reason::REQUEST_ID_OLD, text)
-                    .with("seen_below", seen_below)
-                    .with("acked_below", seen_below)
+                Refusal::new(Code::FailedPrecondition, reason::REQUEST_ID_OLD, text).with("seen_below", seen_below)
             }
             Rejection::SessionWindow(LimitReached { limit }) => {
                 let text = format!(
@@ -453,7 +450,7 @@ mod tests {
                 Rejection::RequestIdOld(RequestIdOld { seen_below: 5 }),
                 Code::FailedPrecondition,
                 "REQUEST_ID_OLD",
-                pairs(&[("acked_below", "5"), ("seen_below", "5")]),
+                pairs(&[("seen_below", "5")]),
                 None,
             ),
             (

@@ -89,7 +89,7 @@ keys! {
     /// the host of advertise_peer and the port of listen.
     advertise_client: String,
     /// Whether replies name the leader's advertise_client, so that clients can call it directly. Turn it off if some clients cannot
-    /// reach that address, or would find another cluster there: clients before 0.3.0 do not check. Any node forwards calls.
+    /// reach that address, or would find another cluster there. Any node forwards calls.
     leader_hints: bool,
     /// Whether the first of the peers may bootstrap a new cluster. Off: it waits until a cluster admits it, or until an
     /// operator invites it with `rail cluster add`.

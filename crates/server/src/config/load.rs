@@ -12,7 +12,6 @@ use ticketrail_input::{limits, nearest, quoted, read_file, text};
 use ticketrail_node::Secret;
 
 use super::{Config, Overrides};
-use crate::old_names;
 
 const PREFIX: &str = "TICKETRAIL_";
 const ENVIRONMENT: &str = "the environment";
@@ -109,7 +108,7 @@ impl Config {
         }
         let mut environment = Environment::read(environment)?;
         let peer_secret = environment.take_secret()?;
-        check_keys(&mut environment.values, |_| ENVIRONMENT.to_owned(), variable)?;
+        check_keys(&environment.values, |_| ENVIRONMENT.to_owned(), variable)?;
         let figment = figment.merge(environment).merge(Serialized::defaults(overrides));
         let warnings = empty_protections(&figment, file.as_ref());
         let figment = figment.join(Serialized::defaults(Config::defaults()));
@@ -151,17 +150,16 @@ impl File {
         let unreadable = |reason: String| ConfigError::File { path: path.to_path_buf(), reason };
         let bytes = read_file(path, limits::DOCUMENT).map_err(|error| unreadable(error.to_string()))?;
         let parsed = text::decode(&bytes).and_then(|text| Node::from_toml(&text));
-        let (mut values, root) =
+        let (values, root) =
             parsed.and_then(|root| Ok((root.read()?, root))).map_err(|mistake| unreadable(mistake.to_string()))?;
         let file = Self { path: path.to_path_buf(), root, values: Dict::new() };
-        check_keys(&mut values, |key| file.origin(key), str::to_owned)?;
+        check_keys(&values, |key| file.origin(key), str::to_owned)?;
         Ok(Self { values, ..file })
     }
 
     /// Where a key stands.
     fn origin(&self, key: &str) -> String {
-        let old = old_names::KEYS.iter().filter(|(_, new)| *new == key).map(|(old, _)| *old);
-        let entry = std::iter::once(key).chain(old).find_map(|key| self.root.entry(key));
+        let entry = self.root.entry(key);
         format!("the file {}{}", self.path.display(), entry.map(|entry| format!(":{}", entry.line)).unwrap_or_default())
     }
 }
@@ -216,7 +214,7 @@ impl Environment {
 fn foreign(key: &str) -> bool {
     let kubernetes =
         key.starts_with("port") || key.starts_with("service_") || key.contains("_service_") || key.contains("_port");
-    // Earlier releases take this one for a variable of Kubernetes, so their images still start with today's manifests.
+    // This setting only looks like a variable of Kubernetes.
     let is_ours = key == "peer_service_address";
     CLIENT_VARIABLES.contains(&key) || key.starts_with("test_") || (kubernetes && !is_ours)
 }
@@ -235,17 +233,8 @@ impl Provider for Environment {
     }
 }
 
-/// Gives the deprecated keys of one source their new names, and refuses unknown keys. This comes before the sources are
-/// combined, so that their precedence holds for both names. `show` formats a key's name as its source writes it.
-fn check_keys(values: &mut Dict, origin: impl Fn(&str) -> String, show: fn(&str) -> String) -> Result<(), ConfigError> {
-    for (old, new) in old_names::KEYS {
-        let Some(value) = values.remove(old) else { continue };
-        if *values.entry(new.to_owned()).or_insert_with(|| value.clone()) != value {
-            let (origin, old, new) = (origin(old), show(old), show(new));
-            let reason = format!("expected one value, but its new name {new} has another; remove {old}");
-            return Err(ConfigError::Value { key: old, origin, reason });
-        }
-    }
+/// Refuses the unknown keys of one source. `show` formats a key's name as its source writes it.
+fn check_keys(values: &Dict, origin: impl Fn(&str) -> String, show: fn(&str) -> String) -> Result<(), ConfigError> {
     values.keys().try_for_each(|key| known(key, &origin(key), show))
 }
 
@@ -385,33 +374,6 @@ mod tests {
     }
 
     #[test]
-    fn an_old_key_has_the_precedence_of_its_source() {
-        let (old, new) = ("TICKETRAIL_PARKED_RECEIVES", "TICKETRAIL_MAX_WAITING_RECEIVES");
-        let value = |text, variables: &[(&str, &str)], max_waiting_receives| {
-            let overrides = Overrides { max_waiting_receives, ..Overrides::default() };
-            load(text, variables, overrides).unwrap().max_waiting_receives
-        };
-        assert_eq!(value("parked_receives = 1", &[], None), 1);
-        assert_eq!(value("parked_receives = 1", &[(new, "2")], None), 2);
-        assert_eq!(value("max_waiting_receives = 1", &[(old, "2")], None), 2);
-        assert_eq!(value("parked_receives = 1", &[(old, "2")], Some(3)), 3);
-        assert_eq!(value("parked_receives = 1\nmax_waiting_receives = 1", &[], None), 1);
-        assert_eq!(value("", &[(old, "2"), (new, "2")], None), 2);
-    }
-
-    #[test]
-    fn both_names_of_a_key_in_one_source_must_agree() {
-        let in_file = load("parked_receives = 1\nmax_waiting_receives = 2", &[], Overrides::default()).unwrap_err();
-        assert!(in_file.to_string().starts_with("parked_receives in the file /"), "{in_file}");
-        let variables = [("TICKETRAIL_PARKED_RECEIVES", "1"), ("TICKETRAIL_MAX_WAITING_RECEIVES", "2")];
-        assert_eq!(
-            load("", &variables, Overrides::default()).unwrap_err().to_string(),
-            "TICKETRAIL_PARKED_RECEIVES in the environment: expected one value, but its new name \
-             TICKETRAIL_MAX_WAITING_RECEIVES has another; remove TICKETRAIL_PARKED_RECEIVES"
-        );
-    }
-
-    #[test]
     fn an_unknown_key_is_refused_with_the_nearest() {
         let in_file = load("max_waiting_recieves = 1", &[], Overrides::default()).unwrap_err();
         let ConfigError::UnknownKey { key, origin, nearest } = &in_file else { panic!("{in_file}") };
@@ -478,7 +440,7 @@ mod tests {
             ("listen = \"localhost:50000\"", ":2: expected IP:PORT such as 127.0.0.1:50000"),
             ("peer_listen = 50001", ":2: expected a text in quotes, but got 50001"),
             ("max_connections = -1", ":2: expected a whole number of at least 0, but got -1"),
-            ("parked_receives = \"many\"", ":2: expected a whole number of at least 0, but got \"many\""),
+            ("max_waiting_receives = \"many\"", ":2: expected a whole number of at least 0, but got \"many\""),
             ("console = \"perhaps\"", ":2: expected true or false"),
             ("log_format = \"jsn\"", ":2: expected one of auto, pretty, json, but got \"jsn\"; did you mean json?"),
             ("flush_age = \"5M\"", "minutes or months"),

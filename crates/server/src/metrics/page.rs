@@ -132,12 +132,8 @@ impl Family {
         Self { name, help, samples: Samples::Info(labels) }
     }
 
-    /// The same samples under another name.
-    pub(super) fn copy_as(&self, name: &'static str, help: &'static str) -> Self {
-        Self { name, help, samples: self.samples.clone() }
-    }
-
     /// The name, without the ending of its type.
+    #[cfg(test)]
     pub(super) fn name(&self) -> &'static str {
         self.name
     }

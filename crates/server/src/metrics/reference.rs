@@ -52,7 +52,7 @@ fn families() -> Vec<Family> {
     files.set("", true);
     families.push(super::files::family(&files));
     families.extend(machine::families(Path::new("."), 0));
-    super::with_old_names(families)
+    families
 }
 
 /// The names in the source, such as `"ticketrail_queues"`, so that no family is forgotten above.

@@ -46,7 +46,7 @@ async fn a_repeated_enqueue_gets_the_first_outcome() {
     assert_eq!(code_and_reason(&reused), (Code::InvalidArgument, "REQUEST_ID_REUSED".into()));
     client.enqueue(request(id(session, 2, 2), "b")).await.unwrap();
     let old = client.enqueue(request(repeat(id(session, 1, 1)), "a")).await.unwrap_err();
-    let data = ["acked_below", "seen_below"].map(|key| (key.to_owned(), "2".to_owned())).to_vec();
+    let data = vec![("seen_below".to_owned(), "2".to_owned())];
     assert_eq!(why(&old), (Code::FailedPrecondition, "REQUEST_ID_OLD".into(), data));
     assert_eq!(take(&mut client, "orders", 10).await.len(), 2, "each request took effect once");
     server.stop().await;
