@@ -1,4 +1,4 @@
-//! A program that was written against the first release of the SDK. `cargo xtask upgrade` builds it with the SDK of each release.
+//! A client that runs throughout an upgrade. `cargo xtask upgrade` builds it with the SDK of the release.
 //!
 //! `released-sdk ADDRESS...` sends numbered messages and works on them until its stdin ends. It fails if a message whose send was
 //! acknowledged never comes, or if one number was stored twice.

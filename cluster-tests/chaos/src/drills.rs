@@ -115,7 +115,7 @@ pub static ALL: &[Drill] = &[
 ];
 
 /// The drills that need the programs of a release. They run only if they are named.
-static UPGRADES: &[Drill] = &[upgrade::ROLLING, upgrade::STOPPED];
+static UPGRADES: &[Drill] = &[upgrade::ROLLING];
 
 /// The drill with this name.
 pub fn named(name: &str) -> Option<&'static Drill> {

@@ -1,4 +1,4 @@
-//! Sagas that a release has started move to a new version once the upgrade is finalized. They gain search keys, and finish.
+//! Sagas that a release has started move to a new version after the upgrade. They gain search keys, and finish.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use ticketrail_cluster_tests::release::{Caller, FIXTURES, Fixture};
 use ticketrail_cluster_tests::replay;
 use ticketrail_poll::{DEADLINE, poll};
 
-use crate::releases::{start, until_metric};
+use crate::releases::start;
 use crate::turns;
 
 /// The queue of all steps that a new version adds or moves.
@@ -64,13 +64,10 @@ fn sagas_of_0_3_0_migrate_after_the_upgrade() -> anyhow::Result<()> {
 fn migrate_after_the_upgrade(release: &str, cases: &[Case]) -> anyhow::Result<()> {
     let _turn = turns::together();
     let fixture = Fixture::unpack(&Path::new(FIXTURES).join(format!("{release}.tar.gz")))?;
-    let (mut server, http) = start(&fixture, &[])?;
-    until_metric(http, "ticketrail_upgrade_pending 1")?;
+    let (mut server, _) = start(&fixture, &[])?;
     let mut caller = Caller::connect(server.url())?;
-    let mended = cases.iter().map(|case| case.is_refused(&mut caller)).collect::<anyhow::Result<Vec<_>>>()?;
-    must(&mut caller, "FinalizeUpgrade", &json!({}))?;
-    until_metric(http, "ticketrail_upgrade_pending 0")?;
-    for (case, mended) in cases.iter().zip(mended) {
+    for case in cases {
+        let mended = case.new_version(&mut caller)?;
         case.migrates_and_finishes(&mut caller, &mended).with_context(|| case.definition)?;
     }
     ensure!(server.stop()?.success(), "expected a clean stop:\n{}", server.log());
@@ -88,23 +85,17 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
 }
 
 impl Case {
-    /// Checks that neither `search` nor a migration is taken. Returns the request that stores the new version with `search`.
-    fn is_refused(&self, caller: &mut Caller) -> anyhow::Result<Value> {
+    /// Checks that the sagas still run. Returns the request that stores the new version with `search`.
+    fn new_version(&self, caller: &mut Caller) -> anyhow::Result<Value> {
         let stored = must(caller, "GetSagaDefinition", &json!({"namespace": self.namespace, "name": self.definition}))?;
         let mut put =
             json!({"namespace": self.namespace, "definition": self.mend(&stored["definition"]["definition"])?});
-        let version = must(caller, "PutSagaDefinition", &put)?["version"].clone();
         put["definition"]["search"] = json!([self.path, "steps.thank.output.receipt"]);
-        for (method, request) in [("PutSagaDefinition", &put), ("MigrateSaga", &self.migration(&version))] {
-            let answer = caller.call(method, request)?;
-            let is_refused = answer["error"]["message"].as_str().is_some_and(|text| text.contains("finalize-upgrade"));
-            ensure!(is_refused, "expected {method} to wait until the upgrade is finalized, but got {answer}");
-        }
         for (id, _) in self.sagas {
             let saga = self.get(caller, id)?;
             ensure!(
                 saga["version"] == 1 && saga["phase"] == "SAGA_PHASE_RUNNING",
-                "expected no change, but got {saga}"
+                "expected a running saga, but got {saga}"
             );
         }
         Ok(put)

@@ -1,4 +1,4 @@
-//! What each release has left after kill -9 opens whole: see [`ticketrail_cluster_tests::release`].
+//! What each release has left, after kill -9 or a stop, opens whole: see [`ticketrail_cluster_tests::release`].
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -28,10 +28,14 @@ fn each_release(check: fn(Fixture) -> anyhow::Result<()>) -> anyhow::Result<()> 
 
 /// Starts a server on what the release has left after kill -9. Returns it with its HTTP address.
 pub(crate) fn start(fixture: &Fixture, extra: &[&str]) -> anyhow::Result<(Server, SocketAddr)> {
+    start_in(&fixture.killed(), extra)
+}
+
+fn start_in(home: &Path, extra: &[&str]) -> anyhow::Result<(Server, SocketAddr)> {
     let http = SocketAddr::from((Ipv4Addr::LOCALHOST, ports::free()?));
     let address = http.to_string();
     let args = [&["--name", NODE_NAME, "--ballast-bytes", "0B", "--http-listen", &address], extra].concat();
-    let mut server = Server::new(&fixture.killed(), "127.0.0.1:0", args.into_iter().map(str::to_owned).collect());
+    let mut server = Server::new(home, "127.0.0.1:0", args.into_iter().map(str::to_owned).collect());
     server.restart()?;
     Ok((server, http))
 }
@@ -40,7 +44,7 @@ fn until_format(http: SocketAddr, group: u32, format: u32) -> anyhow::Result<()>
     until_metric(http, &format!("ticketrail_entry_format{{group=\"{group}\"}} {format}"))
 }
 
-pub(crate) fn until_metric(http: SocketAddr, sample: &str) -> anyhow::Result<()> {
+fn until_metric(http: SocketAddr, sample: &str) -> anyhow::Result<()> {
     poll(DEADLINE, || Ok(cluster::get(http, "/metrics")?.lines().any(|line| line == sample).then_some(())))
         .with_context(|| format!("wait for {sample}"))
 }
@@ -48,7 +52,7 @@ pub(crate) fn until_metric(http: SocketAddr, sample: &str) -> anyhow::Result<()>
 #[test]
 fn an_upgraded_cluster_keeps_its_format_until_the_upgrade_is_finalized() -> anyhow::Result<()> {
     let _turn = turns::together();
-    let fixture = Fixture::unpack(&Path::new(FIXTURES).join("0.1.0.tar.gz"))?;
+    let fixture = Fixture::unpack(&Path::new(FIXTURES).join("0.4.0.tar.gz"))?;
     let (mut server, http) = start(&fixture, &["--console", "true"])?;
     let url = server.url();
     let rail = |line: &str| {
@@ -61,17 +65,10 @@ fn an_upgraded_cluster_keeps_its_format_until_the_upgrade_is_finalized() -> anyh
         ensure!(succeeded == succeeds && said.contains(part), "expected {part:?} from {line}, but got: {said}");
         Ok(())
     };
-    let (kept, newest) = (UseFormat::FIRST_KEPT, UseFormat::newest().format);
+    let (kept, newest) = (UseFormat::OLDEST_SERVED, UseFormat::newest().format);
     // The fixture has two Raft groups. The third is new, and must not be ahead of the first either.
     says("cluster|add-raft-group|3|--yes", true, "Raft group 3")?;
-    let new_features =
-        ["schedule|put|quarter|0/15 * * * *|reports|x", "schedule|put|quarter|0/15 * * * *|reports|x|-n|new@3"];
-    for feature in new_features {
-        says(feature, false, "`rail cluster finalize-upgrade`")?;
-    }
-    features::node_refuses_conditions(&url)?;
-    features::traced_sagas_go_on(&url)?;
-    says("schedule|put|quarter|*/15 * * * *|reports|x", true, "")?;
+    ensure!(features::failure_gives_up(&url, "before")?, "expected the rules of format {kept}");
     says("cluster|status", true, &format!("{kept}; `rail cluster finalize-upgrade` switches to {newest}"))?;
     says("cluster|members", true, env!("CARGO_PKG_VERSION"))?;
     let console = cluster::get(http, "/cluster")?;
@@ -86,30 +83,9 @@ fn an_upgraded_cluster_keeps_its_format_until_the_upgrade_is_finalized() -> anyh
     says("cluster|finalize-upgrade|--yes", true, &format!("{newest}, was {kept}"))?;
     (1..=3).try_for_each(|group| until_format(http, group, newest))?;
     until_metric(http, "ticketrail_upgrade_pending 0")?;
-    for feature in new_features {
-        says(feature, true, "")?;
-    }
-    features::node_stores_conditions(&url)?;
+    ensure!(!features::failure_gives_up(&url, "after")?, "expected the rules of format {newest}");
     says("cluster|finalize-upgrade", true, "the newest already")?;
     says("audit|ls|-A", true, "finalize upgrade")?;
-    ensure!(server.stop()?.success(), "expected a clean stop:\n{}", server.log());
-    replay::check_dir(&server.data_dir()).map(drop)
-}
-
-#[test]
-fn a_cluster_of_0_2_0_keeps_its_features_and_its_format_until_the_upgrade_is_finalized() -> anyhow::Result<()> {
-    let _turn = turns::together();
-    let fixture = Fixture::unpack(&Path::new(FIXTURES).join("0.2.0.tar.gz"))?;
-    let (mut server, http) = start(&fixture, &[])?;
-    let url = server.url();
-    until_metric(http, "ticketrail_upgrade_pending 1")?;
-    let mut caller = Caller::connect(url.clone())?;
-    fixture.compare(&mut caller)?;
-    features::node_stores_conditions(&url)?;
-    features::giving_up_needs_finalizing(&url, false)?;
-    let finalized = caller.call("FinalizeUpgrade", &json!({}))?;
-    ensure!(finalized["previousEntryFormat"] == 10, "expected format 10 until now, but got {finalized}");
-    features::giving_up_needs_finalizing(&url, true)?;
     ensure!(server.stop()?.success(), "expected a clean stop:\n{}", server.log());
     replay::check_dir(&server.data_dir()).map(drop)
 }
@@ -140,6 +116,26 @@ fn the_log_of_a_release_gives_the_answers_that_it_gave() -> anyhow::Result<()> {
         fixture.compare(&mut caller)?;
         ensure!(server.stop()?.success(), "expected a clean stop:\n{}", server.log());
         replay::check_dir(&server.data_dir()).map(drop)
+    })
+}
+
+/// No request finds a format that is too old, and the last release keeps its rollback.
+#[test]
+fn a_data_directory_below_format_12_is_finalized_before_the_node_is_ready() -> anyhow::Result<()> {
+    each_release(|fixture| {
+        let stored = replay::check_dir(&fixture.stopped().join("data"))?.clock.entry_format;
+        let expected = if stored < UseFormat::OLDEST_SERVED { UseFormat::newest().format } else { stored };
+        for home in [fixture.killed(), fixture.stopped()] {
+            let (mut server, _) = start_in(&home, &[])?;
+            let mut caller = Caller::connect(server.url())?;
+            let cluster = caller.call("GetCluster", &json!({}))?;
+            ensure!(cluster["entryFormat"] == expected, "expected format {expected} after {stored}, but got {cluster}");
+            let gives_up = features::failure_gives_up(&server.url(), "first")?;
+            ensure!(gives_up == (expected == UseFormat::OLDEST_SERVED), "expected the rules of format {expected}");
+            ensure!(server.stop()?.success(), "expected a clean stop:\n{}", server.log());
+            replay::check_dir(&server.data_dir())?;
+        }
+        Ok(())
     })
 }
 

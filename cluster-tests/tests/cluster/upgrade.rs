@@ -7,7 +7,6 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use ticketrail_cluster_tests::replay;
 use ticketrail_cluster_tests::server::{Server, rail};
-use ticketrail_poll::{DEADLINE, poll};
 
 use crate::turns;
 
@@ -54,8 +53,8 @@ fn a_data_directory_of_the_first_format_answers_the_same() -> anyhow::Result<()>
     }
     ask(&server, &format!("msg ack {}", read("lease-token")?.trim()))?;
 
-    // The old version had no redrive. It is refused until the cluster has switched to the newest format.
-    poll(DEADLINE, || Ok(ask(&server, "dlq redrive orders --yes").ok())).with_context(|| server.log())?;
+    // The old version had no redrive.
+    ask(&server, "dlq redrive orders --yes").with_context(|| server.log())?;
     let received = ask(&server, "msg receive orders --max 10")?;
     let bodies: Vec<_> = received.as_array().into_iter().flatten().filter_map(|one| one["body"].as_str()).collect();
     ensure!(

@@ -277,8 +277,6 @@ fn a_service_that_is_reached_from_outside_gives_no_leader_hints() -> anyhow::Res
         ("service.type=LoadBalancer", false),
         ("service.type=LoadBalancer,settings.leader_hints=true", true),
         ("service.type=ClusterIP,settings.leader_hints=false", false),
-        // That server does not know the key.
-        ("service.type=LoadBalancer,image.tag=0.2.0", true),
     ] {
         let deployment = rendered(&helm, &[&SECURE[..], &["--set", values]].concat())?;
         let printed = configuration(&deployment, 0)?;

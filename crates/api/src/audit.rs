@@ -161,9 +161,6 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 /// Records a change of the members, or a backup, in the audit log: no command of the log makes them. The call succeeds even if this
 /// fails: the change has been made already, and a cluster in trouble needs a backup most.
 pub(crate) async fn record(handle: &Handle, deed: &Deed, caller: &Caller) {
-    if !handle.keeps_audit() {
-        return;
-    }
     let audit = caller.note(vec![deed.noted(None)]);
     let command = Command::RecordChange(RecordChange {});
     let call = Call { command, id: None, repeat: false, timeout: RECORD_TIMEOUT, audit, fences: Vec::new() };

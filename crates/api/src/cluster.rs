@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 
 use crate::audit::{self, Asker, Caller, Deed};
 use crate::call;
-use crate::convert::field::{duration_ms, hex, timestamp_of_ms};
+use crate::convert::field::{duration_ms, timestamp_of_ms};
 use crate::convert::log;
 use crate::queue::Streams;
 use crate::status::{FieldError, Refusal};
@@ -99,7 +99,7 @@ impl ClusterService for ClusterApi {
         let status = self.handle.status();
         let ClusterView { leader, term, members, changing, recovery: recovered, raft_groups } = self.handle.cluster();
         Ok(Response::new(v1::GetClusterResponse {
-            cluster_id: hex(&status.cluster_id),
+            cluster_id: base16ct::lower::encode_string(&status.cluster_id),
             leader_id: leader.unwrap_or(0),
             term,
             answered_by: status.node_id,
@@ -249,7 +249,7 @@ impl ClusterService for ClusterApi {
         }
         let status = self.handle.status();
         Ok(Response::new(v1::ReadLogResponse {
-            cluster_id: hex(&status.cluster_id),
+            cluster_id: base16ct::lower::encode_string(&status.cluster_id),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             entry_format: status.entry_format.unwrap_or(0),
             raft_groups: u32::try_from(self.handle.raft_groups().len()).unwrap_or(u32::MAX),

@@ -10,7 +10,6 @@ use ticketrail_proto::metadata;
 use tonic::body::Body;
 use tonic::codegen::{Service, http};
 
-use crate::convert::field::hex;
 use crate::status::Refusal;
 
 /// The call with which clients ask for the id. It needs no token.
@@ -33,7 +32,8 @@ impl<S> NamesCluster<S> {
 /// The id of the cluster of `node`, as metadata has it. It does not change while the node runs.
 pub(crate) fn id_of(node: &Handle) -> http::HeaderValue {
     // Hexadecimal digits are always valid.
-    http::HeaderValue::try_from(hex(&node.status().cluster_id)).unwrap_or(http::HeaderValue::from_static(""))
+    http::HeaderValue::try_from(base16ct::lower::encode_string(&node.status().cluster_id))
+        .unwrap_or(http::HeaderValue::from_static(""))
 }
 
 impl<S> Service<http::Request<Body>> for NamesCluster<S>

@@ -36,8 +36,7 @@ impl CommitService for CommitApi {
         let caller = Caller::of(&request);
         let mut wire = request.into_inner();
         let request_id = wire.request_id.take();
-        let mut command = commit::commit(&self.settings, wire)?;
-        crate::saga::trace_context::drop_if_unknown(&self.handle, &mut command.saga, timeout).await?;
+        let command = commit::commit(&self.settings, wire)?;
         let atomic = command.atomic;
         let Commit { settle, cancel, reschedule, saga, publish, enqueue, .. } = &command;
         let asked = [settle.len(), cancel.len(), reschedule.len(), saga.len(), publish.len(), enqueue.len()];

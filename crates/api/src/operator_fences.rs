@@ -27,7 +27,7 @@ impl Fences {
         if self.0.is_empty() || !commands.iter().any(is_covered) {
             return Ok(Vec::new());
         }
-        read(&self.0, &field::hex(&handle.status().cluster_id))
+        read(&self.0, &base16ct::lower::encode_string(&handle.status().cluster_id))
     }
 }
 

@@ -24,10 +24,6 @@ impl ReplyRoom for ClientRoom {
         self.share.fits(bytes)
     }
 
-    fn has_reserve(&self) -> bool {
-        self.share.has_reserve()
-    }
-
     fn patience(&self) -> Duration {
         self.patience
     }

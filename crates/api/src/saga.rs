@@ -1,7 +1,6 @@
 //! `SagaService`: definitions of sagas, and the sagas themselves.
 
 mod items;
-pub(crate) mod trace_context;
 
 use std::mem::take;
 use std::time::Duration;
@@ -227,8 +226,7 @@ impl SagaService for SagaApi {
         let (asked, mut wire) = (self.asked(&request), request.into_inner());
         let asked = ChangeRequest { request_id: wire.request_id.take(), ..asked };
         let (fences, content_type) = (take(&mut wire.fences), wire.content_type.clone());
-        let (mut change, timeout) = (saga::start("", None, wire)?, asked.timeout);
-        trace_context::drop_if_unknown(&self.handle, std::slice::from_mut(&mut change), timeout).await?;
+        let (change, timeout) = (saga::start("", None, wire)?, asked.timeout);
         let key = change.saga.clone().unwrap_or_default();
         let (position, outcome) = match asked.change(change, fences).await {
             Err(refusal) if refusal.reason == reason::SAGA_EXISTS => {
@@ -345,7 +343,7 @@ impl SagaService for SagaApi {
         let wire = request.into_inner();
         let v1::ListSagasRequest { definition, phase, stuck, search_key, failing, status, newest_first, .. } = &wire;
         let mut list = format!("sagas {definition} {phase} {stuck} {search_key}");
-        // Without these options, the tokens are those of older nodes, so a list can go on at another node during an upgrade.
+        // A token is valid at every node, also at one of the previous release, so the form of this text must stay.
         if *failing || *newest_first || !status.is_empty() {
             list += &format!(" {failing} {newest_first} {status}");
         }

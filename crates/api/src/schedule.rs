@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ticketrail_core::command::{DeleteSchedule, PauseSchedule, PutSchedule, ScheduleRef, TriggerSchedule};
 use ticketrail_core::query::ScheduleInfo;
-use ticketrail_core::{Answer, Answered, Command, Feature, Query, Rejection};
+use ticketrail_core::{Answer, Answered, Command, Query, Rejection};
 use ticketrail_node::Handle;
 use ticketrail_node::call::{Freshness, Origin};
 use ticketrail_proto::v1;
@@ -54,10 +54,6 @@ impl ScheduleApi {
         let stored = if is_ambiguous { self.stored_expression(name.clone(), timeout).await? } else { None };
         let (api, now) = (self.settings, self.handle.cluster_time());
         let put = self.handle.run_apart(move || schedule::put(&api, name, settings, stored.as_deref(), now)).await?;
-        // A leader that cannot read the expression would skip its runs.
-        if put.settings.as_ref().is_some_and(|settings| !ticketrail_cron::is_read_by_0_1_0(&settings.expression)) {
-            self.handle.require_format(Feature::CronDialects.format()).await.map_err(Refusal::from)?;
-        }
         Ok(Command::PutSchedule(put))
     }
 

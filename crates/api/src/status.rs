@@ -35,9 +35,6 @@ const DISK_RETRY: Duration = Duration::from_secs(2);
 const RATE_RETRY: Duration = Duration::from_millis(100);
 /// The retry delay if another backup is on its way.
 const BACKUP_RETRY: Duration = Duration::from_secs(10);
-/// The retry delay while the cluster is upgraded, node by node. Nodes that have just met tell each other their version within
-/// a second.
-const UPGRADE_RETRY: Duration = Duration::from_secs(1);
 /// The retry delay if there is no leader. A node says so only after it has waited for one, so the quick replacement of a crashed
 /// leader is not delayed. Replacing a silent one takes up to 1.6 s.
 const ELECTION_RETRY: Duration = Duration::from_millis(500);
@@ -502,9 +499,6 @@ impl From<CallError> for Refusal {
             CallError::Unavailable(Unavailable::Draining) => {
                 Refusal::new(Code::Unavailable, reason::DRAINING, text).retry_after(DRAINING_RETRY)
             }
-            CallError::Unavailable(Unavailable::OlderVersion) => {
-                Refusal::new(Code::Unavailable, reason::UPGRADING, text).retry_after(UPGRADE_RETRY)
-            }
             // It has no time for a retry: nothing changes until an operator acts.
             CallError::Unavailable(why @ Unavailable::NotFinalized { needs, uses }) => {
                 let text = format!("{why} with `rail cluster finalize-upgrade`");
@@ -590,7 +584,6 @@ mod tests {
             (unavailable(Unavailable::NotLeader { leader: None }), Code::Unavailable, "NOT_LEADER", vec![], None),
             (unavailable(Unavailable::NoQuorum), Code::Unavailable, "NO_QUORUM", vec![], Some(ELECTION_RETRY)),
             (unavailable(Unavailable::Draining), Code::Unavailable, "DRAINING", vec![], Some(DRAINING_RETRY)),
-            (unavailable(Unavailable::OlderVersion), Code::Unavailable, "UPGRADING", vec![], Some(UPGRADE_RETRY)),
             (
                 unavailable(Unavailable::NotFinalized { needs: 9, uses: 8 }),
                 Code::Unavailable,

@@ -78,7 +78,6 @@ pub(crate) struct Archiver<'a, S> {
     monitor: &'a Monitor,
     catalog: Mutex<Catalog>,
     seen: Mutex<Seen>,
-    may_compress: bool,
     /// The Raft groups that have a chunk which the store has not confirmed.
     uploading: Mutex<BTreeSet<u32>>,
     /// The last base whose files it has uploaded. The store may complete it at any time, even after an error.
@@ -255,7 +254,6 @@ impl<'a, S: Source> Archiver<'a, S> {
             monitor,
             catalog,
             seen: Mutex::new(Seen { is_sealed: page.is_sealed, ..Seen::default() }),
-            may_compress: true,
             uploading: Mutex::default(),
             uploaded_base: Mutex::default(),
             contacts: Mutex::default(),

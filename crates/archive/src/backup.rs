@@ -105,7 +105,7 @@ pub(crate) async fn upload(
             return Err(error);
         }
         upload.finish().await?;
-        file.sha256 = text::hex(&hasher.finalize());
+        file.sha256 = base16ct::lower::encode_string(&hasher.finalize());
     }
     // Not `create`: S3 also reports a conflict if no attempt has created the object.
     store.claim(manifest::NAME, manifest.encode().into()).await?;
@@ -142,7 +142,7 @@ pub async fn read_files(
             size += bytes.len() as u64;
             write(&file.name, &bytes)?;
         }
-        file.check(&shown, size, &text::hex(&hasher.finalize()))?;
+        file.check(&shown, size, &base16ct::lower::encode_string(&hasher.finalize()))?;
     }
     Ok(())
 }

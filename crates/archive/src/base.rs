@@ -66,7 +66,7 @@ struct Sealed {
     /// The SHA-256 of `base` as JSON without spaces.
     sha256: String,
     base: Base,
-    /// Outside `base`, since version 0.3.0 would take an unknown field there for damage.
+    /// Outside `base`, as stored bases have it.
     last_entries: Option<LastEntries>,
 }
 

@@ -154,7 +154,7 @@ impl Chunk {
         if bytes.len() < HEAD_BYTES + HASH_BYTES || !bytes.starts_with(MAGIC) {
             return Err(Error::damaged(shown, "it is not a chunk"));
         }
-        let hash = text::hex(&bytes.split_off(bytes.len() - HASH_BYTES));
+        let hash = base16ct::lower::encode_string(&bytes.split_off(bytes.len() - HASH_BYTES));
         if text::sha256(&bytes) != hash {
             return Err(Error::damaged(shown, "it does not match its checksum"));
         }
@@ -176,7 +176,7 @@ fn seal(format: u32, body: &[u8]) -> (Bytes, String) {
     bytes.extend_from_slice(body);
     let hash = Sha256::digest(&bytes);
     bytes.extend_from_slice(&hash);
-    (bytes.into(), text::hex(&hash))
+    (bytes.into(), base16ct::lower::encode_string(&hash))
 }
 
 fn inflate(body: &[u8]) -> std::io::Result<Bytes> {

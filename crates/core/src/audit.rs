@@ -85,12 +85,6 @@ impl NotedChange {
 pub struct RecordChange {}
 
 impl AuditNote {
-    /// The changes that a cluster with this format of entries can keep; `None`: there are none.
-    pub fn for_format(mut self: Box<Self>, entry_format: u32) -> Option<Box<Self>> {
-        self.changes.retain(|change| change.feature().is_in(entry_format));
-        (!self.changes.is_empty()).then_some(self)
-    }
-
     /// The format of entries that it needs.
     pub(crate) fn format(&self) -> u32 {
         self.changes.iter().map(|change| change.feature().format()).fold(Feature::AuditLog.format(), u32::max)

@@ -38,7 +38,7 @@ pub struct ViewError(pub String);
 
 /// A fault about the record under `key`.
 pub(crate) fn broken(expected: &'static str, key: &[u8], found: impl Into<String>) -> Fault {
-    let key = key.iter().map(|b| format!("{b:02x}")).collect();
+    let key = base16ct::lower::encode_string(key);
     Fault::Broken { expected, key, found: found.into() }
 }
 

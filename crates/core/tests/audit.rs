@@ -384,10 +384,8 @@ fn routine_changes_evict_only_their_own_class() {
 }
 
 #[test]
-fn a_routine_change_is_noted_only_in_its_format() {
+fn a_note_of_a_routine_change_needs_its_format() {
     let (own, format) = (change("cancel saga", "order"), Feature::RoutineAudit.format());
-    let audit = note("ann", "", vec![NotedChange { class: AuditClass::Answer.into(), ..own.clone() }, own.clone()]);
-    let kept = |format| audit.clone()?.for_format(format);
-    assert_eq!([kept(format), kept(format - 1), kept(1)], [audit.clone(), note("ann", "", vec![own]), None]);
+    let audit = note("ann", "", vec![NotedChange { class: AuditClass::Answer.into(), ..own.clone() }, own]);
     assert_eq!(Request { audit, ..Request::anonymous(pause("orders", "x")) }.format(), format);
 }

@@ -107,10 +107,6 @@ pub(crate) fn parse(six_fields: &str) -> Option<CronPattern> {
 }
 
 fn steps_too_far(field: &Field, text: &str) -> bool {
-    steps(text).any(|step| step > field.count().into())
-}
-
-/// The steps in a field, such as 15 in `*/15`.
-pub(crate) fn steps(text: &str) -> impl Iterator<Item = u64> + '_ {
-    text.split(',').filter_map(|item| item.split_once('/')).filter_map(|(_, step)| step.parse().ok())
+    let mut steps = text.split(',').filter_map(|item| item.split_once('/')?.1.parse::<u64>().ok());
+    steps.any(|step| step > field.count().into())
 }

@@ -49,22 +49,9 @@ pub fn quoted(text: &str) -> String {
     }
 }
 
-/// The known word that is most like `word`, and its [`distance`].
+/// The known word that is most like `word`, and its Levenshtein distance.
 pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<(&'a str, usize)> {
-    known.into_iter().map(|known| (known, distance(known, word))).min_by_key(|(_, distance)| *distance)
-}
-
-/// How many letters must be changed, added or removed to turn one word into the other.
-pub fn distance(one: &str, other: &str) -> usize {
-    let mut row: Vec<usize> = (0..=other.len()).collect();
-    for (i, a) in one.bytes().enumerate() {
-        let mut corner = std::mem::replace(&mut row[0], i + 1);
-        for (j, b) in other.bytes().enumerate() {
-            let next = (corner + usize::from(a != b)).min(row[j] + 1).min(row[j + 1] + 1);
-            corner = std::mem::replace(&mut row[j + 1], next);
-        }
-    }
-    row[other.len()]
+    known.into_iter().map(|known| (known, strsim::levenshtein(known, word))).min_by_key(|(_, distance)| *distance)
 }
 
 #[cfg(test)]
@@ -73,11 +60,7 @@ mod tests {
 
     #[test]
     fn words_are_near_or_far() {
-        assert_eq!(distance("max_depth", "max_depth"), 0);
-        assert_eq!(distance("max_depth", "max_dept"), 1);
-        assert_eq!(distance("lease", "please"), 1);
-        assert_eq!(distance("kitten", "sitting"), 3);
-        assert_eq!(distance("", "abc"), 3);
+        assert_eq!(nearest("quéue", ["queue"]), Some(("queue", 1)), "letters count, not bytes");
         assert_eq!(nearest("que", ["undo", "queue"]), Some(("queue", 2)));
     }
 

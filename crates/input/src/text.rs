@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use encoding_rs::{Encoding, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
 use crate::Mistake;
 
@@ -12,14 +12,15 @@ pub(crate) const MARK: &[u8] = b"\xef\xbb\xbf";
 const SAMPLE: usize = 512;
 
 /// Which kind of UTF-16 the first bytes of an input are. `None`: it is something else, such as UTF-8.
-pub(crate) fn utf16(start: &[u8]) -> Result<Option<&'static Encoding>, Mistake> {
-    match start {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
-            return Err(Mistake::new(0, "expected text in UTF-8 or UTF-16, but it is UTF-32; save it as UTF-8"));
-        }
-        [0xff, 0xfe, ..] => return Ok(Some(UTF_16LE)),
-        [0xfe, 0xff, ..] => return Ok(Some(UTF_16BE)),
-        _ => {}
+///
+/// # Errors
+/// If they begin with the byte order mark of UTF-32.
+pub fn utf16(start: &[u8]) -> Result<Option<&'static Encoding>, Mistake> {
+    if let [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] = start {
+        return Err(Mistake::new(0, "expected text in UTF-8 or UTF-16, but it is UTF-32; save it as UTF-8"));
+    }
+    if let Some((encoding, _)) = Encoding::for_bom(start) {
+        return Ok((encoding != UTF_8).then_some(encoding));
     }
     if start.windows(3).take(SAMPLE).any(|bytes| bytes == b"\n\xff\xfe") {
         return Ok(None);

@@ -181,9 +181,6 @@ pub enum Unavailable {
     /// The node is shutting down.
     #[error("this node is draining")]
     Draining,
-    /// A member may run an older version, which would misread the command.
-    #[error("not every node of the cluster is known to run a version that knows this call; upgrade the others")]
-    OlderVersion,
     /// The command needs a newer format than the cluster uses.
     #[error(
         "expected format {needs}, which this request needs, but the cluster uses {uses} until its upgrade is finalized"

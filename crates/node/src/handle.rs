@@ -184,11 +184,6 @@ impl Handle {
         self.groups.check_fences(self.source, fences, timeout).await
     }
 
-    /// Whether the cluster keeps an audit log. It does not yet while a member runs an older version.
-    pub fn keeps_audit(&self) -> bool {
-        self.first().keeps_audit()
-    }
-
     /// Opens a session, under an id that cannot be guessed.
     pub async fn open_session(&self, timeout: Duration) -> Result<Done, CallError> {
         if let Some(guard) = &self.guard {
@@ -367,14 +362,6 @@ impl Handle {
     /// How much time a node for tests has skipped. For any other node, it is zero.
     pub fn skipped(&self) -> Duration {
         self.groups.skipped()
-    }
-
-    /// Refuses unless the cluster uses this format of log entries, or a newer one.
-    ///
-    /// # Errors
-    /// [`CallError::Unavailable`], with what an operator has to do.
-    pub async fn require_format(&self, format: u32) -> Result<(), CallError> {
-        self.first().check_format(format).await
     }
 
     /// Makes a copy of the state that this node has applied. With [`Freshness::Linearizable`] it has every change acknowledged before

@@ -28,6 +28,7 @@ use crate::raft::apply_hints::ApplyHints;
 use crate::raft::consensus::AppliedState as _;
 use crate::raft::{self, Production, Runtime};
 use crate::replica::{Common, Replica};
+use crate::request::old_cluster;
 use crate::request::raft_groups::RaftGroups;
 use crate::request::shared::Shared;
 use crate::system::disk::Disk;
@@ -94,6 +95,7 @@ impl Node {
         peering.begin(first.initialized).await?;
         first.spawn(IdentityCheck { peering: peering.clone(), log, identity }.run());
         first.spawn(controller::run(peering));
+        first.spawn(old_cluster::refuse(first.shared.clone()));
         let (groups, (adding, ended)) = (RaftGroups::new(first.shared.clone()), oneshot::channel());
         let added = tokio::spawn(start_added_groups::<R>(common, (open, replayed), groups.clone(), ended));
         Ok(Node { groups, first, added, adding })

@@ -38,7 +38,6 @@ mod quorum_loss;
 mod read_ahead;
 mod receive;
 mod recover;
-pub(crate) mod repeated_leases;
 pub(crate) mod replay;
 mod revocable;
 mod runtime;

@@ -139,13 +139,7 @@ impl Replica {
             config.clock.clone(),
             lead.clone(),
         ));
-        let releases = Arc::new(LeaseReleases::new(
-            state.clone(),
-            queue.clone(),
-            in_flight.clone(),
-            hints.repeated.clone(),
-            broken.clone(),
-        ));
+        let releases = Arc::new(LeaseReleases::new(state.clone(), queue.clone(), in_flight.clone(), broken.clone()));
         let forwarding = Arc::new(ForwardingClient::new(config.proposal_queue_bytes, config.max_waiting_receives));
         let (tell_cut_off, cut_off) = watch::channel(false);
         let first_term = raft_status.borrow().term;
@@ -267,7 +261,6 @@ pub(crate) fn spawn_tasks(
         hints: shared.hints.clone(),
         queue: shared.queue.clone(),
         peers: shared.peers.clone(),
-        due_format: due_format.clone(),
         peering: shared.peering.clone(),
         broken: shared.broken.clone(),
         clock: shared.config.clock.clone(),

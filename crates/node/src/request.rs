@@ -10,7 +10,8 @@
 //! - `backup`: a copy of this node's state, read in chunks. `read_log`: the entries that it has applied, in pages.
 //!   `archivers`: what their readers report.
 //! - `admission`: what the leader refuses without a log entry, such as an enqueue into a full queue.
-//! - `format`: refuses what needs a newer format than the cluster uses, and finalizes an upgrade.
+//! - `format`: refuses what needs a newer format than the cluster uses, and finalizes an upgrade. `old_cluster`: ends a node
+//!   that was started in a running cluster which is too old for it.
 //! - `quota`: asks for the quotas of a client.
 //! - `forwarding`: the stream on which a follower sends calls to the leader, and both of its ends.
 //! - `isolation`: notices that this node has lost its leader or its quorum, so that it refuses calls at once.
@@ -28,6 +29,7 @@ pub(crate) mod forwarding;
 pub(crate) mod isolation;
 pub(crate) mod large_reads;
 pub(crate) mod lease_return;
+pub(crate) mod old_cluster;
 mod operator_fences;
 pub(crate) mod propose;
 pub(crate) mod quota;

@@ -19,7 +19,7 @@ pub struct ClusterId(pub [u8; 16]);
 
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        write!(f, "{:x}", base16ct::HexDisplay(&self.0))
     }
 }
 
@@ -31,14 +31,7 @@ impl fmt::Debug for ClusterId {
 
 impl ClusterId {
     pub(crate) fn parse(text: &str) -> Option<ClusterId> {
-        if text.len() != 32 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return None;
-        }
-        let mut id = [0; 16];
-        for (at, byte) in id.iter_mut().enumerate() {
-            *byte = u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok()?;
-        }
-        Some(ClusterId(id))
+        base16ct::mixed::decode_vec(text).ok()?.try_into().ok().map(ClusterId)
     }
 }
 

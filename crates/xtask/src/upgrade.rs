@@ -1,4 +1,4 @@
-//! `cargo xtask upgrade`: builds each release from the git history, and upgrades a cluster from it under load.
+//! `cargo xtask upgrade`: builds the last release from the git history, and upgrades a cluster from it under load.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,10 +11,10 @@ use crate::workspace::{Workspace, artifacts, succeeds};
 
 /// The help text.
 pub(crate) const USAGE: &str = "\
-Builds each release in cluster-tests/releases.txt, or those that are named, from the git history. Three nodes of the
+Builds each release that has a drill in cluster-tests/releases.txt, or those that are named. Three nodes of the
 release then run under a load of messages, sagas and a schedule, and are upgraded, rolled back and upgraded again while
 leaders are killed. At last the upgrade is finalized, and the history checker judges the run. The release's own `rail`
-and SDK are used throughout. A release that later ones cannot talk to is stopped as a whole instead.
+and SDK are used throughout.
 
 Needs root, and a clone with its history. A release is built once, and kept in the target folder. Ends with
 `N passed, N failed`.
@@ -70,12 +70,13 @@ pub(crate) fn releases() -> impl Iterator<Item = Release> {
 }
 
 fn chosen(names: &[String]) -> Result<Vec<Release>, String> {
+    let rolling = || releases().filter(|release| release.drill != "none");
     let named = |name: &String| {
-        let known = || releases().map(|release| release.name).collect::<Vec<_>>().join(", ");
-        let release = releases().find(|release| release.name == name);
+        let known = || rolling().map(|release| release.name).collect::<Vec<_>>().join(", ");
+        let release = rolling().find(|release| release.name == name);
         release.ok_or_else(|| format!("expected one of the releases {}, but got `{name}`", known()))
     };
-    if names.is_empty() { Ok(releases().collect()) } else { names.iter().map(named).collect() }
+    if names.is_empty() { Ok(rolling().collect()) } else { names.iter().map(named).collect() }
 }
 
 /// Builds the programs of a release unless they are there, and returns their folder.
@@ -143,12 +144,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_releases_are_upgraded_from_unless_some_are_named() {
+    fn the_releases_with_a_drill_are_upgraded_from_unless_some_are_named() {
         let lines = RELEASES.lines().filter(|line| !line.starts_with('#')).count();
-        assert_eq!(chosen(&[]).map(|all| all.len()), Ok(lines), "each line has three words");
-        let release = Release { name: "0.1.0", commit: "0546108f", drill: "upgrade" };
-        assert_eq!(chosen(&["0.1.0".to_owned()]), Ok(vec![release]));
-        assert!(chosen(&["0.0.9".to_owned()]).is_err_and(|problem| problem.contains("f353e50a, 0.1.0")));
+        assert_eq!(releases().count(), lines, "each line has three words");
+        let release = Release { name: "0.4.0", commit: "c6bdf80a", drill: "upgrade" };
+        assert_eq!(chosen(&[]), Ok(vec![release]));
+        assert_eq!(chosen(&["0.4.0".to_owned()]), Ok(vec![release]));
+        assert!(chosen(&["0.3.0".to_owned()]).is_err_and(|problem| problem.contains("releases 0.4.0, but")));
     }
 
     #[test]

@@ -1,9 +1,10 @@
-//! Drills that begin on a release, and end on the program under test. `cargo xtask upgrade` runs them.
+//! A drill that begins on a release, and ends on the program under test. `cargo xtask upgrade` runs it.
 
 mod clients;
 mod ticker;
 
 use std::ffi::OsString;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context as _, ensure};
 use ticketrail_cluster_tests::release::features;
@@ -12,7 +13,6 @@ use ticketrail_cluster_tests::sagas;
 use self::ticker::Ticker;
 use crate::release::{Release, refused, succeeded};
 use crate::scene::Scene;
-use crate::traffic::usual;
 use crate::world::USUAL;
 
 use super::Drill;
@@ -28,24 +28,9 @@ pub(super) const ROLLING: Drill = Drill {
     run: rolling,
 };
 
-pub(super) const STOPPED: Drill = Drill {
-    number: 41,
-    name: "upgrade-stopped",
-    broken: "All nodes of a release that later ones cannot talk to are killed with -9, and start again with the new program.",
-    holds: "The release's `rail` and SDK work before and after, and lose no message. Each saga that starts afterwards ends as its \
-            client was told.",
-    tools: &[],
-    setup: USUAL,
-    run: stopped,
-};
-
 const REPLACED: &str = "programs replaced";
 const KILLED: &str = "leaders killed";
 const FINALIZE: [&str; 3] = ["cluster", "finalize-upgrade", "--yes"];
-/// The format of 0.2.0. A release that has it can finalize an upgrade, and has conditions and the newer cron forms.
-const ORDERS_FORMAT: u64 = 10;
-/// The format of 0.3.0, from which on a step can be given up.
-const GIVE_UP_FORMAT: u64 = 11;
 
 /// The program under test, as `Server::use_program` takes it.
 const NEW: Vec<OsString> = Vec::new();
@@ -58,14 +43,6 @@ fn rolling(scene: &mut Scene) -> anyhow::Result<()> {
     let sagas = sagas::Load::start(&addresses, &scene.ledger(), &super::sagas::plan(128))?;
     let (ticker, sdk) = (Ticker::start(&addresses)?, release.start_sdk(&addresses)?);
     let kept = format(scene)?;
-    clients::new_rail_works(scene)?;
-    let (has_orders, has_give_up) = (kept >= ORDERS_FORMAT, kept >= GIVE_UP_FORMAT);
-    let is_older = kept < features::NEWEST_FORMAT;
-    if has_orders {
-        succeeded("finalizing with nothing to do", &scene.world.cluster.rail(0, &FINALIZE)?)?;
-    } else {
-        refused("a call that the release lacks", &scene.world.cluster.rail(0, &FINALIZE)?, "upgrade")?;
-    }
 
     for (what, program) in [("upgraded", NEW), ("rolled back", release.program()), ("upgraded", NEW)] {
         for at in 0..3 {
@@ -79,36 +56,23 @@ fn rolling(scene: &mut Scene) -> anyhow::Result<()> {
             }
         }
         if program.is_empty() {
-            let schedule = clients::use_new_feature(scene)?;
             scene.world.cluster.until_level_under_load()?;
-            features::giving_up_needs_finalizing(&url(scene, 2)?, has_give_up)?;
-            if has_orders {
-                succeeded("a feature of the release's format", &schedule)?;
-            } else {
-                refused("a feature of the new format", &schedule, "`rail cluster finalize-upgrade`")?;
-                features::node_refuses_conditions(&url(scene, 2)?)?;
-            }
+            check_rules(scene, 2, kept)?;
             clients::released_rail_works(scene, &release)?;
         }
         ensure!(format(scene)? == kept, "expected format {kept} on the {what} nodes, but it has changed");
     }
 
-    if is_older {
-        refuse_beside_a_stopped_node(scene)?;
-    }
+    refuse_beside_a_stopped_node(scene)?;
     let follower = scene.world.cluster.follower()?;
     succeeded("finalizing", &scene.world.cluster.rail(follower, &FINALIZE)?)?;
     let newest = format(scene)?;
     ensure!(newest == features::NEWEST_FORMAT, "expected the newest format after finalizing, but it is {newest}");
     scene.say(format!("finalized: format {newest} after {kept}"));
-    succeeded("a feature of the new format", &clients::use_new_feature(scene)?)?;
-    features::node_stores_conditions(&url(scene, follower)?)?;
-    features::giving_up_needs_finalizing(&url(scene, follower)?, true)?;
+    check_rules(scene, follower, newest)?;
     kill_leader(scene)?;
     clients::released_rail_works(scene, &release)?;
-    if is_older {
-        refuse_rollback(scene, &release)?;
-    }
+    refuse_rollback(scene, &release)?;
 
     scene.note(format!("format {kept} to {newest}"));
     scene.note(format!("sagas: {}", sagas.finish()?));
@@ -122,7 +86,6 @@ fn rolling(scene: &mut Scene) -> anyhow::Result<()> {
 /// Nodes 0 and 1 are upgraded, and node 2 is not. They must answer the same whichever leads.
 fn check_beside_an_old_node(scene: &Scene, kept: u64, leader: usize) -> anyhow::Result<()> {
     let cluster = &scene.world.cluster;
-    let (has_orders, is_older) = (kept >= ORDERS_FORMAT, kept < features::NEWEST_FORMAT);
     // A node that still catches up can neither lead nor tell the format.
     cluster.until_level_under_load()?;
     let moved = cluster.rail(cluster.leader()?.at, &["cluster", "transfer-leader", scene.world.name(leader)])?;
@@ -131,53 +94,20 @@ fn check_beside_an_old_node(scene: &Scene, kept: u64, leader: usize) -> anyhow::
     cluster.until_level_under_load()?;
     // A hint is probed in the background, so with hints either this node or the leader might answer.
     let finalize = |at| cluster.rail(at, &[&FINALIZE[..], &["--follow-hints", "false"]].concat());
-    if is_older {
-        refused("finalizing beside an old node", &finalize(0)?, &format!("({}) runs", scene.world.name(2)))?;
-    }
-    (0..2).try_for_each(|at| features::giving_up_needs_finalizing(&url(scene, at)?, kept >= GIVE_UP_FORMAT))?;
-    if has_orders {
-        if is_older {
-            // An old node takes its own format for the newest, so the refusal is that of `rail`.
-            let old = format!("the node that answered knows only format {kept}");
-            refused("finalizing through an old node", &finalize(2)?, &old)?;
-        }
-        (0..3).try_for_each(|at| features::node_stores_conditions(&url(scene, at)?))
-    } else {
-        features::node_refuses_conditions(&url(scene, 0)?)?;
-        features::node_refuses_conditions(&url(scene, 1)?)?;
-        features::sdk_refuses_conditions(&url(scene, 2)?)
-    }
+    refused("finalizing beside an old node", &finalize(0)?, &format!("({}) runs", scene.world.name(2)))?;
+    // An old node takes its own format for the newest, so the refusal is that of `rail`.
+    let old = format!("the node that answered knows only format {kept}");
+    refused("finalizing through an old node", &finalize(2)?, &old)?;
+    (0..3).try_for_each(|at| check_rules(scene, at, kept))
 }
 
-fn stopped(scene: &mut Scene) -> anyhow::Result<()> {
-    let release = release(scene)?;
-    // That release refuses variables that it does not know.
-    let without = ["env", "-u", "TICKETRAIL_PEER_SECRET", "-u", "TICKETRAIL_INSECURE"].map(OsString::from);
-    use_program(scene, &[without.to_vec(), release.program()].concat());
-    scene.start()?;
-    let sdk = release.start_sdk(&scene.world.cluster.addresses())?;
-    clients::released_rail_works(scene, &release)?;
-    clients::until_released_sdk_has_acked(scene, 20)?;
-    scene.world.cluster.fail_over()?;
-    clients::until_released_sdk_has_acked(scene, 100)?;
-
-    scene.nemesis.begin(REPLACED, "all", "SIGKILL");
-    scene.world.cluster.kill_all()?;
-    use_program(scene, &NEW);
-    // The model of the history checker knows only today's rules. Sagas are judged by their partners' ledger instead.
-    scene.use_sagas(super::sagas::plan(128));
-    scene.start()?;
-    scene.nemesis.effect(REPLACED, "all", "they serve", 3);
-    scene.nemesis.end(REPLACED, "all", "upgraded");
-    scene.load_with(usual(scene.options.short))?;
-    clients::released_rail_works(scene, &release)?;
-    kill_leader(scene)?;
-    scene.sagas()?.until_more(100)?;
-    // No rollback is possible, so nothing waits for an operator.
-    succeeded("a feature of the newest format", &clients::use_new_feature(scene)?)?;
-    scene.note(format!("format {}", format(scene)?));
-    scene.note(format!("released SDK: {}", sdk.finish()?));
-    scene.finish()
+/// Checks through a node that the cluster applies the rules of this format.
+fn check_rules(scene: &Scene, at: usize, format: u64) -> anyhow::Result<()> {
+    static SAGAS: AtomicU32 = AtomicU32::new(0);
+    let id = SAGAS.fetch_add(1, Ordering::Relaxed).to_string();
+    let gives_up = features::failure_gives_up(&url(scene, at)?, &id)?;
+    ensure!(gives_up == (format < features::NEWEST_FORMAT), "expected the rules of format {format} at node {at}");
+    Ok(())
 }
 
 fn release(scene: &Scene) -> anyhow::Result<Release> {

@@ -10,7 +10,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use ticketrail_core::command::PutLocker;
-use ticketrail_core::{Answer, Command, Feature, Query};
+use ticketrail_core::{Answer, Command, Query};
 use ticketrail_node::call::{Call, Freshness};
 use ticketrail_node::{Clock, Handle};
 use tokio::time::{sleep, timeout};
@@ -93,8 +93,7 @@ impl Notices {
     }
 
     fn node(&self) -> Option<Arc<Handle>> {
-        let node = self.node.lock().upgrade();
-        node.filter(|node| node.status().entry_format.is_some_and(|format| Feature::Lockers.is_in(format)))
+        self.node.lock().upgrade()
     }
 
     fn process(&self) -> u64 {

@@ -65,10 +65,7 @@ impl FromStr for TokenHash {
         };
         let digits = text.strip_prefix("sha256:").filter(|digits| digits.len() == 64).ok_or_else(wrong)?;
         let mut bytes = [0; 32];
-        for (byte, pair) in bytes.iter_mut().zip(digits.as_bytes().as_chunks::<2>().0) {
-            let pair = std::str::from_utf8(pair).map_err(|_| wrong())?;
-            *byte = u8::from_str_radix(pair, 16).ok().filter(|_| !pair.starts_with('+')).ok_or_else(wrong)?;
-        }
+        base16ct::mixed::decode(digits, &mut bytes).map_err(|_| wrong())?;
         Ok(Self(bytes))
     }
 }

@@ -15,7 +15,7 @@ fn rules(allow: serde_json::Value) -> Rules {
 }
 
 fn rules_with(allow: serde_json::Value, quotas: serde_json::Value) -> Rules {
-    let hash = Sha256::digest("secret-of-shop").iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let hash = base16ct::lower::encode_string(&Sha256::digest("secret-of-shop"));
     let identity = serde_json::json!({
         "tokens": [format!("sha256:{hash}")],
         "certificates": ["checkout.shop.svc"],

@@ -46,7 +46,7 @@ impl Listing {
         let (first, origin) =
             ask(GroupId::FIRST, AuditClass::Operator, cursors.first().copied().unwrap_or(0), limit).await?;
         let groups = if filter.namespace.is_empty() { handle.raft_groups() } else { vec![GroupId::FIRST] };
-        // A cursor keeps its place when a group is added, and those of operators have the places that older nodes expect.
+        // A cursor keeps its place when a group is added.
         let places = if filter.namespace.is_empty() { 1 + GroupId::added().count() } else { 1 };
         let classes: &[AuditClass] = if operators_only { &[AuditClass::Operator] } else { &AuditClass::ALL };
         let mut lists = Vec::new();

@@ -2,14 +2,13 @@
 
 use ticketrail_core::command::SetSeal;
 use ticketrail_core::query::Clock;
-use ticketrail_core::{Answer, Command, Feature, GroupId, Query};
+use ticketrail_core::{Answer, Command, GroupId, Query};
 use ticketrail_node::call::{CallError, Freshness};
 use ticketrail_node::{ChangeError, Handle};
 use ticketrail_proto::v1;
 
 use crate::audit::{self, Asker};
 use crate::call;
-use crate::convert::field::hex;
 use crate::status::{FieldError, Refusal};
 
 pub(super) async fn seal(
@@ -54,14 +53,13 @@ pub(super) async fn unseal(handle: &Handle, asker: &Asker, request: &v1::UnsealC
     Ok(())
 }
 
-/// Checks the caller, the cluster and its format, and that each group has a leader.
+/// Checks the caller and the cluster, and that each group has a leader.
 async fn check(handle: &Handle, asker: &Asker, cluster_id: &str) -> Result<Vec<Clock>, Refusal> {
     handle.may_change_members()?;
-    let own = hex(&handle.status().cluster_id);
+    let own = base16ct::lower::encode_string(&handle.status().cluster_id);
     if !cluster_id.eq_ignore_ascii_case(&own) {
         return Err(FieldError::new("cluster_id", format!("expected this cluster's id, {own}, but got another")).into());
     }
-    handle.require_format(Feature::Seals.format()).await?;
     clocks(handle, asker).await
 }
 

@@ -237,19 +237,14 @@ pub(crate) fn timestamp_of_ms(ms: u64) -> prost_types::Timestamp {
     prost_types::Timestamp { seconds, nanos }
 }
 
-/// Bytes in hexadecimal.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    bytes.iter().fold(String::with_capacity(2 * bytes.len()), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
-}
-
 /// The token of the page of `list` that begins after `cursor`; empty: there is none. It ends with a check: otherwise a wrong token
 /// would often look like the end of the list.
 pub(crate) fn page_token(list: &str, cursor: &[u8]) -> String {
-    if cursor.is_empty() { String::new() } else { hex(&[cursor, &check(list, cursor)].concat()) }
+    if cursor.is_empty() {
+        String::new()
+    } else {
+        base16ct::lower::encode_string(&[cursor, &check(list, cursor)].concat())
+    }
 }
 
 /// The FNV-1a hash of a list and a cursor.
@@ -268,12 +263,7 @@ pub(crate) fn cursor(list: &str, token: &str) -> Result<Bytes, FieldError> {
         let reason = format!("expected next_page_token of an earlier page of the same list, but got {shown:?}");
         FieldError::new("page_token", reason)
     };
-    let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-    let pair = |pair: &[u8]| match pair {
-        [high, low] => Some(digit(*high)? << 4 | digit(*low)?),
-        _ => None,
-    };
-    let bytes: Option<Vec<u8>> = token.as_bytes().chunks(2).map(pair).collect();
+    let bytes = base16ct::mixed::decode_vec(token).ok();
     match bytes.as_deref().and_then(<[u8]>::split_last_chunk::<4>) {
         Some((cursor, checked)) if *checked == check(list, cursor) => Ok(Bytes::copy_from_slice(cursor)),
         Some(_) | None => Err(wrong()),

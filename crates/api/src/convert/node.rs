@@ -17,7 +17,7 @@ pub(crate) fn status(status: NodeStatus, about: &About, clock: Option<&Clock>) -
     });
     v1::GetStatusResponse {
         version: about.version.to_owned(),
-        cluster_id: super::field::hex(&status.cluster_id),
+        cluster_id: base16ct::lower::encode_string(&status.cluster_id),
         node_id: status.node_id,
         role: role(status.role).into(),
         term: status.term,

@@ -95,14 +95,14 @@ pub(crate) fn dead_letter_queue(queue: &QueueInfo) -> String {
 /// A queue in protobuf, with `dead_letters` messages in its dead-letter queue. Ages are computed from `clock`.
 pub(crate) fn queue_info(info: QueueInfo, dead_letters: u64, clock: &Clock) -> v1::QueueInfo {
     let QueueInfo { id, name, created_at, mut settings, paused, closed, limits, feeds_saga, stats } = info;
-    // Released versions show these even if they were never set. Later settings stay absent until then: a client that sends the
+    // These are shown even if they were never set. Later settings stay absent until then: a client that sends the
     // settings back would otherwise need their format.
     settings.dependencies.get_or_insert_default();
     settings.max_hold_ms.get_or_insert_default();
     for number in [&mut settings.max_leased, &mut settings.dispatch_rate_milli, &mut settings.dispatch_burst] {
         number.get_or_insert_default();
     }
-    // Released clients say that a queue is held back if any limit has nothing free, which is so for the keys of an empty queue.
+    // The keys of an empty queue have nothing free either, but hold nothing back.
     let is_held_by_keys = stats.offered() < stats.ready;
     let limits = limits.into_iter().filter(|limit| limit.kind != LimitKind::Keys || is_held_by_keys);
     v1::QueueInfo {

@@ -42,7 +42,7 @@ impl Transactions {
         let leased = taken.iter().filter(|taken| !taken.lease.token.is_empty());
         let leases: BTreeMap<u64, Lease> = leased.map(|taken| (taken.sequence, taken.lease.clone())).collect();
         let token = &leases.values().next()?.token;
-        let id: String = token.iter().rev().take(16).map(|byte| format!("{byte:02x}")).collect();
+        let id = base16ct::lower::encode_string(&token.iter().rev().take(16).copied().collect::<Vec<u8>>());
         let longest = taken.iter().map(|taken| taken.remaining_ms).max().unwrap_or(0);
         let ends = now + Duration::from_millis(longest);
         self.0.lock().insert(id.clone(), Open { leases, ends, renewal: None, lapsing: BTreeSet::new() });

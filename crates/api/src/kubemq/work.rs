@@ -240,7 +240,7 @@ impl Work {
         loop {
             let spent = self.queue.handle.now().duration_since(begun);
             let (left, deadline) = (wait.saturating_sub(spent), deadline.map(|all| all.saturating_sub(spent)));
-            // Before entry format 12, an ack at once needs room for the largest answer. A lease needs it only for its own.
+            // A client that is short of room may never read its answer. Leased messages then come back, and acked ones would be lost.
             receive.auto_ack &= share.fits(usize::MAX);
             match self.receive(&share, receive.clone(), left.min(WAIT), deadline).await {
                 // These were leased in place of an ack at once.

@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::{Closing, Outgoing};
 use crate::audit::{self, Caller, Deed};
-use crate::convert::field::{hex, timestamp_of_ms};
+use crate::convert::field::timestamp_of_ms;
 use crate::convert::log::log_id;
 use crate::status::Refusal;
 
@@ -110,7 +110,7 @@ fn start(cluster: &[u8], backup: &Backup) -> v1::BackupStart {
         cluster_time: Some(timestamp_of_ms(time.0)),
     });
     v1::BackupStart {
-        cluster_id: hex(cluster),
+        cluster_id: base16ct::lower::encode_string(cluster),
         node_id: backup.origin.node,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         term: backup.last.term,

@@ -242,10 +242,7 @@ impl Consuming {
             }
             // Another node may be able to serve the client.
             CallError::Unavailable(
-                Unavailable::Draining
-                | Unavailable::NoQuorum
-                | Unavailable::OlderVersion
-                | Unavailable::NotFinalized { .. },
+                Unavailable::Draining | Unavailable::NoQuorum | Unavailable::NotFinalized { .. },
             ) => {
                 self.end(Ending::failed(Refusal::from(why)));
             }

@@ -109,9 +109,7 @@ impl<S: Source> Archiver<'_, S> {
     }
 
     /// Takes a base and reads it back, whether or not another archiver runs.
-    pub(crate) async fn take_base_now(mut self) -> Result<Base, Error> {
-        // The archiver that runs may be older than this program, and must be able to continue the chains.
-        self.may_compress = false;
+    pub(crate) async fn take_base_now(self) -> Result<Base, Error> {
         for group in 1..=self.read(1, u64::MAX).await?.groups {
             // A gap that is due must come before the base.
             while self.copy(group, &mut None).await? {}

@@ -15,8 +15,6 @@ const FULL_BYTES: u64 = 12 << 20;
 const UNCHECKED_BYTES: u64 = 64 << 20;
 /// What an entry counts beside its data.
 const ENTRY_BYTES: u64 = 32;
-/// Chunks are compressed from this entry format on. A standby that cannot inflate them could not apply such entries either.
-const COMPRESSED_FROM: u32 = 12;
 
 /// A chunk that the store has not confirmed. It is kept, so that a store's outage causes no reads from the cluster.
 pub(crate) struct Unsent {
@@ -42,8 +40,7 @@ impl<S: Source> Archiver<'_, S> {
     }
 
     fn unsent(&self, chunk: Chunk, has_more: bool) -> Unsent {
-        let compresses = self.may_compress && self.seen.lock().entry_format >= COMPRESSED_FROM;
-        let (bytes, hash) = if compresses { chunk.seal_compressed() } else { chunk.seal() };
+        let (bytes, hash) = chunk.seal_compressed();
         Unsent { bytes, tip: Tip::whole(chunk.header, hash), has_more }
     }
 

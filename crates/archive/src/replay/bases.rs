@@ -9,7 +9,7 @@ use super::{Cursor, Progress, Replay, Replica, Until};
 use crate::base::{BaseGroup, Link};
 use crate::chunk::index_after;
 use crate::manifest::{STATE, SavedFile};
-use crate::{Archive, Base, Catalog, Error, Patience, Store, backup, text};
+use crate::{Archive, Base, Catalog, Error, Patience, Store, backup};
 
 /// The time allowed between naming a base and taking its checkpoints.
 const CHECKPOINT_MS: u64 = 60_000;
@@ -67,7 +67,7 @@ async fn download(
         Ok(())
     };
     patience.retry(attempt).await?;
-    file.check(&shown, size as u64, &text::hex(&hasher.finalize()))
+    file.check(&shown, size as u64, &base16ct::lower::encode_string(&hasher.finalize()))
 }
 
 /// Downloads a base and makes it the replica's state.

@@ -350,14 +350,11 @@ async fn a_stop_fails_only_if_entries_are_known_to_be_left_behind() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_chain_goes_on_compressed_once_no_older_standby_could_follow_it() {
+async fn chunks_are_compressed() {
     let world = World::new();
-    for (entry_format, chunk_format) in [(11, 1), (12, 2)] {
-        world.cluster.facts().entry_format = entry_format;
-        world.archived(async { (0..100).for_each(|_| world.cluster.write_to_all()) }).await;
-        assert_eq!(world.archive().chain(1).get(world.tip().await).await.unwrap().unwrap()[11], chunk_format);
-        assert_eq!(world.restore(None).await.unwrap().0, world.cluster.states());
-    }
+    world.archived(async { (0..100).for_each(|_| world.cluster.write_to_all()) }).await;
+    assert_eq!(world.archive().chain(1).get(world.tip().await).await.unwrap().unwrap()[11], 2);
+    assert_eq!(world.restore(None).await.unwrap().0, world.cluster.states());
     assert_eq!(world.catalog().await.windows().len(), 1);
 }
 

@@ -15,9 +15,9 @@ pub struct UseFormat {
 }
 
 impl UseFormat {
-    /// The format of 0.1.0, the oldest release that a node can be rolled back to. A cluster keeps this format, and each later one,
-    /// until its upgrade is finalized.
-    pub const FIRST_KEPT: u32 = 8;
+    /// The oldest format in which a cluster serves. It keeps this format, and each later one, until its upgrade is finalized. An older
+    /// state is only replayed, and then switched to the newest format.
+    pub const OLDEST_SERVED: u32 = 12;
 
     /// The newest format that this version knows.
     pub const fn newest() -> Self {

@@ -8,6 +8,7 @@
 use bytes::Bytes;
 use prost::Message;
 
+use crate::cluster::format::UseFormat;
 use crate::cluster::secret::Secret;
 use crate::cluster::secret_key;
 use crate::command::Command;
@@ -151,10 +152,12 @@ fn name_in(key: &[u8]) -> Result<(String, String), Fault> {
     Ok((text(namespace), text(name)))
 }
 
-/// Gives the state the format that marked sagas need.
+/// Switches a state that is too old to be served to the newest format, as a leader does. Marked sagas need format 12.
 pub fn raise_format(view: &dyn View) -> Result<WriteSet, Fault> {
     let mut header = Header::read(view)?;
-    header.use_format(Feature::StepChecks.format());
+    if header.entry_format() < UseFormat::OLDEST_SERVED {
+        header.use_format(UseFormat::newest().format);
+    }
     Ok(std::iter::once(Write::Put { key: keys::header().into(), value: header.encode_to_vec().into() }).collect())
 }
 

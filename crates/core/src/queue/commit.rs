@@ -67,27 +67,18 @@ pub struct Commit {
 
 impl Commit {
     /// Whether a settlement has a progress or a stack trace.
-    pub fn has_reports(&self) -> bool {
+    pub(crate) fn has_reports(&self) -> bool {
         self.settle.iter().any(|part| part.report.is_some())
     }
 
     /// Removes them.
-    pub fn drop_reports(&mut self) {
+    pub(crate) fn drop_reports(&mut self) {
         self.settle.iter_mut().for_each(|part| part.report = None);
     }
 
     /// Whether an extension says that its work is overdue.
-    pub fn says_overdue(&self) -> bool {
+    pub(crate) fn says_overdue(&self) -> bool {
         self.settle.iter().any(|part| matches!(part.verdict, Some(Verdict::Extend(extend)) if extend.overdue))
-    }
-
-    /// Makes those extensions plain ones.
-    pub fn drop_overdue(&mut self) {
-        for part in &mut self.settle {
-            if let Some(Verdict::Extend(extend)) = &mut part.verdict {
-                extend.overdue = false;
-            }
-        }
     }
 
     /// Whether a release says what only a node can.

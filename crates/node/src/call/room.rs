@@ -20,9 +20,6 @@ pub trait ReplyRoom: Debug + Send + Sync {
     /// Whether the caller's unread replies leave room for one of this size.
     fn fits(&self, bytes: usize) -> bool;
 
-    /// Whether the node can spare the memory for a reply that does not fit.
-    fn has_reserve(&self) -> bool;
-
     /// How long after its arrival the receive still waits for room.
     fn patience(&self) -> Duration;
 
@@ -72,10 +69,6 @@ impl TestRoom {
 impl ReplyRoom for TestRoom {
     fn fits(&self, bytes: usize) -> bool {
         bytes <= *self.0.lock()
-    }
-
-    fn has_reserve(&self) -> bool {
-        self.fits(1)
     }
 
     fn patience(&self) -> Duration {

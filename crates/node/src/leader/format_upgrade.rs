@@ -1,5 +1,5 @@
-//! Raises the format of a Raft group where no operator has to ask for it: in a new cluster, in a group that follows the first one,
-//! and with the setting `auto_finalize_upgrade`. An upgraded cluster keeps its format, so that it can be rolled back (ADR 0057).
+//! Raises the format of a Raft group where no operator has to ask for it: in a group that follows the first one, and with the
+//! setting `auto_finalize_upgrade`. An upgraded cluster keeps its format, so that it can be rolled back (ADR 0057).
 
 use std::future::pending;
 use std::sync::Arc;
@@ -47,15 +47,16 @@ impl FormatUpgrade {
             if clock.has_newest_format {
                 return pending().await;
             }
-            if let Some(due) = due_format(clock.entry_format)? {
+            if clock.entry_format < UseFormat::OLDEST_SERVED {
+                // The term has begun with a switch, which is not applied yet.
+            } else if let Some(due) = due_format(clock.entry_format)? {
                 tracing::info!(group = %peers.group(), entry_format = due.format, "switching to a newer format");
                 let (pending, waiting) = PendingRequest::own(Command::UseFormat(due));
                 queue.push_own(vec![pending]);
                 // If the entry is lost with the term, the next leader proposes it again.
                 let _ = waiting.outcome.await;
                 continue;
-            }
-            if !has_advised && peers.common_format() > Some(clock.entry_format) {
+            } else if !has_advised && peers.common_format() > Some(clock.entry_format) {
                 has_advised = true;
                 tracing::info!(
                     entry_format = clock.entry_format,

@@ -1,8 +1,8 @@
 //! What a new leader does before it serves.
 //!
 //! It waits until it has applied all earlier entries, and takes the cluster's time from their state. Then it proposes a
-//! `Tick`. In a new cluster it first proposes the secret that protects lease tokens, and the newest format. Requests of callers
-//! come after these.
+//! `Tick`. In a new cluster it first proposes the secret that protects lease tokens. If the state is new, or too old to be served, it
+//! also proposes a newer format. Requests of callers come after these.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use ticketrail_storage::log::LeaderId;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::leader::format_upgrade::DueFormat;
 use crate::leader::proposal_queue::{PendingRequest, ProposalQueue};
 use crate::leader::term_clock::TermClock;
 use crate::membership::Peering;
 use crate::peer::connections::Peers;
+use crate::peer::program::Program;
 use crate::raft::apply_hints::ApplyHints;
 use crate::raft::consensus::{AppliedState, Consensus, RaftStatus, ReadRefused};
 use crate::system::broken::Broken;
@@ -28,7 +28,7 @@ use crate::system::random::Random;
 /// The pause before it asks again whether a quorum confirms this leader.
 const AGAIN: Duration = Duration::from_millis(10);
 
-/// How long a new cluster waits until all members have said which formats they can read.
+/// How long the leader of a new or old state waits until all members have said which formats they can read.
 const FORMATS_WITHIN: Duration = Duration::from_secs(1);
 
 /// By how much cluster time may be ahead of the machines' clocks before that is worth a warning.
@@ -87,7 +87,6 @@ pub(crate) struct LeadershipTask {
     pub(crate) hints: Arc<ApplyHints>,
     pub(crate) queue: Arc<ProposalQueue>,
     pub(crate) peers: Arc<Peers>,
-    pub(crate) due_format: DueFormat,
     pub(crate) peering: Peering,
     pub(crate) broken: Arc<Broken>,
     pub(crate) clock: Clock,
@@ -160,17 +159,25 @@ impl LeadershipTask {
                 }
                 Err(error) => return self.broken.report(error.to_string()),
             }
-            // What happens before the newest format is in use has only what older versions know: dead letters, for instance,
-            // have no cause. So the first request should find that format.
-            match self.first_format().await {
-                Ok(format) => first.extend(format.map(Command::UseFormat)),
-                Err(fault) => return self.broken.report(fault.to_string()),
+        }
+        if stored.entry_format < UseFormat::OLDEST_SERVED {
+            let format = match self.peers.group() {
+                GroupId::FIRST => self.format_of_members(stored.initialized).await.map(Some),
+                _ => self.format_of_first_group(leader).await.map_err(|fault| fault.to_string()),
+            };
+            match format {
+                Ok(Some(format)) => {
+                    tracing::info!(group = %self.peers.group(), entry_format = format, "switching to a newer format");
+                    first.push(Command::UseFormat(UseFormat { format }));
+                }
+                Ok(None) => return,
+                Err(reason) => return self.broken.report(reason),
             }
         }
         first.push(Command::Tick(Tick {}));
         self.queue.push_front(vec![first.into_iter().map(|command| PendingRequest::own(command).0).collect()]);
         let clocks = (ClusterClock::start(self.clock.clone(), self.ahead.clone(), stored.cluster), self.clock.clone());
-        let clock = Arc::new(TermClock::start(clocks, self.heartbeat, self.consensus.clone(), self.state.clone()));
+        let clock = Arc::new(TermClock::start(clocks, self.heartbeat, self.consensus.clone()));
         tracing::info!(
             term = leader.term,
             index = stored.index,
@@ -198,13 +205,35 @@ impl LeadershipTask {
         self.peering.node().map_or(Ok(0), |first| first.state.clock().map(|clock| clock.restored_ms))
     }
 
-    /// The format of a new group, if all members say soon which they can read. If one is silent, `FormatUpgrade` goes on asking.
-    async fn first_format(&self) -> Result<Option<UseFormat>, Fault> {
-        let heard = async {
+    /// The format for the first group, whose state is new or too old to be served. Fails if a member shows that this is a rolling upgrade
+    /// of an old cluster: the switch would take away its rollback unasked.
+    ///
+    /// A member that stays silent is not waited for, since the cluster would serve nobody meanwhile. It must come back with this version.
+    async fn format_of_members(&self, has_data: bool) -> Result<u32, String> {
+        let all_heard = async {
             while self.peers.common_format().is_none() {
                 sleep(AGAIN).await;
             }
         };
-        timeout(FORMATS_WITHIN, heard).await.map_or(Ok(None), |()| (self.due_format)(0))
+        let _ = timeout(FORMATS_WITHIN, all_heard).await;
+        match self.peers.oldest().filter(|(_, program)| program.is_older()) {
+            Some((node, program)) if has_data || program.is_too_old() => Err(program.no_rolling_upgrade(node)),
+            Some((_, program)) => Ok(program.entry_format),
+            None => Ok(Program::THIS.entry_format),
+        }
+    }
+
+    /// The format of the first group, once that is served. `None`: this node no longer leads.
+    async fn format_of_first_group(&self, leader: LeaderId) -> Result<Option<u32>, Fault> {
+        while self.raft_status.borrow().leading == Some(leader) {
+            // The first group runs before any other starts.
+            let format =
+                self.peering.node().map_or(Ok(0), |first| first.state.clock().map(|clock| clock.entry_format))?;
+            if format >= UseFormat::OLDEST_SERVED {
+                return Ok(Some(format));
+            }
+            sleep(AGAIN).await;
+        }
+        Ok(None)
     }
 }

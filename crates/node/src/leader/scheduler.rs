@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use ticketrail_core::command::{Expire, ExpiredLease, FireTimers, Tick};
 use ticketrail_core::query::LeaseInfo;
 use ticketrail_core::reply::Answered;
-use ticketrail_core::{Command, Fault, Feature, QueueId, TimerKind, limits};
+use ticketrail_core::{Command, Fault, QueueId, TimerKind, limits};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -256,7 +256,7 @@ impl<'s> Term<'s> {
         let state = scheduler.state.clock()?;
         let is_behind = self.due_ms.is_some_and(|due| due.saturating_add(BEHIND_MS) <= state.cluster.0);
         let Some(overdue) = self.overdue.take() else { return Ok(()) };
-        if is_behind && state.has(Feature::OverdueTimers) {
+        if is_behind {
             self.in_flight.push(Box::pin(async move { Outcome::FiredAhead(scheduler.fire_ahead(overdue).await) }));
         } else {
             self.overdue = Some(OverdueTimers::default());

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use ticketrail_core::planted::{Bug, is_planted};
-use ticketrail_core::{Fault, Feature, Stamp, Timestamp};
+use ticketrail_core::{Fault, Stamp, Timestamp};
 use tokio::time::sleep;
 
-use crate::raft::consensus::{AppliedState, Consensus};
+use crate::raft::consensus::Consensus;
 use crate::system::clock::{Clock, ClusterClock, Instant};
 
 /// For how many heartbeat intervals a sign keeps the lease clock running: one until the next heartbeat, and one for its answer.
@@ -25,7 +25,6 @@ pub(crate) struct TermClock {
     clock: Clock,
     heartbeat: Duration,
     consensus: Arc<dyn Consensus>,
-    state: Arc<dyn AppliedState>,
     outages: Mutex<Outages>,
 }
 
@@ -41,10 +40,9 @@ impl TermClock {
         (cluster, clock): (ClusterClock, Clock),
         heartbeat: Duration,
         consensus: Arc<dyn Consensus>,
-        state: Arc<dyn AppliedState>,
     ) -> Self {
         let outages = Mutex::new(Outages::new(HEARTBEATS * heartbeat, clock.now(), cluster.now()));
-        Self { cluster, clock, heartbeat, consensus, state, outages }
+        Self { cluster, clock, heartbeat, consensus, outages }
     }
 
     /// Cluster time now. It never goes back.
@@ -65,7 +63,7 @@ impl TermClock {
         let (now, at) = (self.clock.now(), self.cluster.now());
         let acknowledged = self.consensus.acknowledged_ago().and_then(|ago| now.checked_sub(ago));
         let lost_ms = outages.look(now, at, acknowledged);
-        if lost_ms > 0 && self.may_tell_outages() {
+        if lost_ms > 0 && !is_planted(Bug::OutageCounts) {
             outages.total_ms += lost_ms;
         }
         Stamp { at, outage_ms: outages.total_ms }
@@ -89,11 +87,6 @@ impl TermClock {
             sleep(self.heartbeat / 2).await;
             self.stamp();
         }
-    }
-
-    /// Whether all members can read entries that tell of outages. The scheduler reports a state that cannot be read.
-    fn may_tell_outages(&self) -> bool {
-        !is_planted(Bug::OutageCounts) && self.state.clock().is_ok_and(|clock| clock.has(Feature::Outages))
     }
 }
 

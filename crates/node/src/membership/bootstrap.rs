@@ -18,7 +18,7 @@ use ticketrail_storage::{ClusterId, Identity, OpenError};
 use tokio::time::timeout;
 
 use super::{Peering, cluster_from, from_wire};
-use crate::peer::connections::{PROTOCOL, hex};
+use crate::peer::connections::PROTOCOL;
 use crate::peer::members::Member;
 use crate::raft::RaftStartError;
 use crate::raft::consensus::Role;
@@ -82,7 +82,11 @@ impl Memory {
 /// The veto of a node with this identity against founding `cluster`.
 fn veto_of(name: &str, identity: Option<pb::Identity>, cluster: ClusterId) -> Option<String> {
     let theirs = identity.filter(|theirs| theirs.cluster != cluster.0.as_slice())?;
-    Some(format!("{name} is node {} of cluster {} already", theirs.node, hex(&theirs.cluster)))
+    Some(format!(
+        "{name} is node {} of cluster {} already",
+        theirs.node,
+        base16ct::lower::encode_string(&theirs.cluster)
+    ))
 }
 
 impl Peering {
@@ -374,7 +378,7 @@ impl Peering {
                 let (peering, cluster) = (self.clone(), mine.cluster);
                 tokio::spawn(async move { peering.found_with_others(cluster).await });
             }
-            (false, _, _) | (true, false, _) => {}
+            (false, _, _) | (true, _, _) => {}
         }
         Ok(())
     }

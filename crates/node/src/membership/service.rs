@@ -9,7 +9,7 @@ use tonic::{Request, Response, Status};
 use super::confirmation::Confirmed;
 use super::requests::MembershipRequest;
 use super::{JOINED, Peering, RunningNode, cluster_from, from_wire, membership_to_wire};
-use crate::peer::connections::{PROTOCOL, hex};
+use crate::peer::connections::PROTOCOL;
 use crate::peer::members::Member;
 
 fn check_protocol(protocol: u32) -> Result<(), Status> {
@@ -57,7 +57,7 @@ impl Peering {
                 "expected a disk of cluster {}, but {name} has one of cluster {}, which may be the only copy of its data. Mount \
                  the disk that belongs to this node; or, to join, move the data directory aside and start with an empty one",
                 mine.cluster,
-                hex(&theirs.cluster)
+                base16ct::lower::encode_string(&theirs.cluster)
             )));
         }
         if theirs.node == mine.node {

@@ -457,9 +457,9 @@ impl Peers {
         if header.cluster != self.cluster.as_slice() {
             return Err(Status::failed_precondition(format!(
                 "expected a peer of cluster {}, but node {} is of cluster {}; check its address and its disk",
-                hex(&self.cluster),
+                base16ct::lower::encode_string(&self.cluster),
                 header.from,
-                hex(&header.cluster)
+                base16ct::lower::encode_string(&header.cluster)
             )));
         }
         if header.group != u64::from(self.group.0) || header.to != self.node {
@@ -470,6 +470,10 @@ impl Peers {
             )));
         }
         self.note(header);
+        let program = Program::from_wire(header.version, header.entry_format);
+        if program.is_too_old() {
+            return Err(Status::failed_precondition(program.no_rolling_upgrade(header.from)));
+        }
         Ok(header.from)
     }
 
@@ -547,6 +551,12 @@ impl Peers {
             .try_fold(Program::THIS.entry_format, |least, node| Some(least.min(heard.get(node)?.program.entry_format)))
     }
 
+    /// Of the peers that this node has heard, the one that reads the fewest formats.
+    pub(crate) fn oldest(&self) -> Option<(u64, Program)> {
+        let heard = self.heard.lock();
+        heard.iter().map(|(node, heard)| (*node, heard.program)).min_by_key(|(_, program)| program.entry_format)
+    }
+
     /// Whether a peer's disk is nearly full. Only reports of the last 10 s count.
     pub(crate) fn disk_low(&self, node: u64) -> bool {
         if node == self.node {
@@ -556,11 +566,6 @@ impl Peers {
         let is_low = |heard: &Heard| heard.disk_low && now.saturating_duration_since(heard.at) <= DISK_FRESH;
         self.heard.lock().get(&node).is_some_and(is_low)
     }
-}
-
-/// Formats bytes in hexadecimal.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]
@@ -639,14 +644,28 @@ mod tests {
         let peers = peers(&Clock::simulated(NOON));
         let version = |node| peers.program(node).map(|(program, _)| program.to_string());
         assert_eq!((version(1).as_deref(), version(3)), (Some(env!("CARGO_PKG_VERSION")), None));
-        peers.note(&pb::Header { entry_format: 8, ..header(3, NOON) });
-        assert_eq!(version(3).as_deref(), Some("0.1.0"), "that release reports no version");
+        let previous = pb::Header { version: Some(pb::Version { major: 0, minor: 4, patch: 0 }), ..header(3, NOON) };
+        peers.note(&previous);
+        assert_eq!(version(3).as_deref(), Some("0.4.0"));
         tokio::time::advance(Duration::from_secs(1)).await;
         peers.note(&pb::Header { programs: vec![Program::THIS.to_wire(3, 7)], ..header(2, NOON) });
         assert_eq!(peers.program(3), Some((Program::THIS, 7)), "the leader has heard it since");
         tokio::time::advance(Duration::from_secs(1)).await;
-        peers.note(&pb::Header { entry_format: 8, ..header(3, NOON) });
-        assert_eq!(version(3).as_deref(), Some("0.1.0"), "it was rolled back");
+        peers.note(&previous);
+        assert_eq!(version(3).as_deref(), Some("0.4.0"), "it was rolled back");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_peer_that_cannot_read_format_12_is_refused() {
+        let peers = peers(&Clock::simulated(NOON));
+        let check = |minor, entry_format| {
+            let version = Some(pb::Version { major: 0, minor, patch: 0 });
+            peers.check(Some(&pb::Header { from: 3, version, entry_format, ..peers.header(1).expect("a header") }))
+        };
+        assert_eq!(check(4, 12).ok(), Some(3));
+        let refusal = check(3, 11).expect_err("a refusal");
+        assert_eq!(refusal.code(), Code::FailedPrecondition);
+        assert!(refusal.message().starts_with("node 3 runs 0.3.0, which cannot work with"), "{refusal}");
     }
 
     #[tokio::test(start_paused = true)]

@@ -5,14 +5,14 @@ use std::fmt;
 use ticketrail_core::command::UseFormat;
 use ticketrail_proto::raft as pb;
 
-/// The only release that speaks the protocol between peers and does not report its version.
+/// The only release that speaks the protocol between peers and does not report its version. Its refusal names it.
 const UNREPORTED: pb::Version = pb::Version { major: 0, minor: 1, patch: 0 };
 
 /// The program of a member. It is displayed as its version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Program {
     version: pb::Version,
-    /// The newest format of log entries that it can read; 0: it is too old to say.
+    /// The newest format of log entries that it can read.
     pub entry_format: u32,
 }
 
@@ -39,6 +39,31 @@ impl Program {
 
     pub(crate) fn version(self) -> pb::Version {
         self.version
+    }
+
+    /// Whether it lacks this node's newest format.
+    pub(crate) fn is_older(self) -> bool {
+        self.entry_format < Self::THIS.entry_format
+    }
+
+    /// Whether it cannot read any format in which this node serves.
+    pub(crate) fn is_too_old(self) -> bool {
+        self.entry_format < UseFormat::OLDEST_SERVED
+    }
+
+    /// Why this node does not work with `node`, which runs this program, and what an operator can do.
+    pub(crate) fn no_rolling_upgrade(self, node: u64) -> String {
+        let this = Self::THIS;
+        if self.is_too_old() {
+            return format!(
+                "node {node} runs {self}, which cannot work with {this}: stop every node that runs a release before 0.4.0, and start \
+                 it with {this}"
+            );
+        }
+        format!(
+            "node {node} runs {self}, and the upgrade to {self} was never finalized: go back to {self} on this node, run \
+             `rail cluster finalize-upgrade`, and then upgrade to {this}"
+        )
     }
 }
 

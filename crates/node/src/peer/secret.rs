@@ -19,7 +19,7 @@ const MARK: &[u8] = b"\xef\xbb\xbf";
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 struct Keys {
-    /// Of the secret as it was saved. A node dials with it, since 0.1.0 knows no other.
+    /// Of the secret as it was saved. A node dials with it.
     saved: [u8; 32],
     /// Of the same with a byte order mark if it has none, and without if it has one.
     otherwise: [u8; 32],

@@ -12,7 +12,6 @@ use tokio::sync::{Notify, watch};
 
 use crate::raft::digest::DigestSampler;
 use crate::raft::durations::Stopwatch;
-use crate::raft::repeated_leases::RepeatedLeases;
 use crate::raft::seal::SealWatch;
 use crate::raft::singleton_watch::WatchedSingletons;
 use crate::raft::watches::Watches;
@@ -49,8 +48,6 @@ pub(crate) struct ApplyHints {
     pub(crate) watches: Watches,
     /// Kept on leaders and followers.
     pub(crate) seal: SealWatch,
-    /// Kept on leaders and followers.
-    pub(crate) repeated: Arc<RepeatedLeases>,
     /// Runs on the leader, and keeps its times after the term.
     pub(crate) stopwatch: Stopwatch,
 }

@@ -60,8 +60,8 @@ impl PeerMessages {
         header: Option<&pb::Header>,
         read: impl FnOnce(u64, &LocalState) -> Result<T, Status>,
     ) -> Result<(u64, T), Status> {
-        let from = self.peers.check(header)?;
-        let taken = read(from, &(self.known)());
+        let from = header.map_or(0, |header| header.from);
+        let taken = self.peers.check(header).and_then(|from| read(from, &(self.known)()));
         if let Err(refusal) = &taken
             && self.warnings.is_new(&from.to_string(), self.peers.now())
         {

@@ -177,7 +177,6 @@ pub(super) struct Evaluated {
     proposed_at_ms: Option<u64>,
     effects: Vec<Effect>,
     replies: Replies,
-    has_uncounted_repeats: bool,
 }
 
 impl Evaluated {
@@ -197,9 +196,8 @@ impl Evaluated {
                 (Some(entry.proposed_at_ms), outcome.writes, outcome.effects, Replies(outcome.replies))
             }
         };
-        let has_uncounted_repeats = super::repeated_leases::has_uncounted_repeats(view, &replies.0)?;
         let applied = Applied { last, membership: membership.clone() };
-        Ok(Self { writes, applied, proposed_at_ms, effects, replies, has_uncounted_repeats })
+        Ok(Self { writes, applied, proposed_at_ms, effects, replies })
     }
 }
 
@@ -280,9 +278,6 @@ impl Applier {
         if let Some(proposed_at_ms) = entry.proposed_at_ms {
             self.hints.digest.applied(proposed_at_ms, &self.store)?;
             self.hints.applied(entry.effects);
-            for reply in entry.replies.0.iter().flatten() {
-                self.hints.repeated.applied(reply, entry.has_uncounted_repeats);
-            }
         }
         Ok(entry.replies)
     }

@@ -13,7 +13,7 @@ use prost::Message as _;
 use ticketrail_core::admission::{self, Demand, Room};
 use ticketrail_core::command::{Commit, Fence, QueueRef, Receive};
 use ticketrail_core::reply::Invalid;
-use ticketrail_core::{Command, Feature, Rejection, RequestId, limits};
+use ticketrail_core::{Command, Rejection, RequestId, limits};
 
 use crate::call::CallError;
 use crate::request::shared::Shared;
@@ -67,11 +67,6 @@ impl Shared {
             return Err(CallError::Rejected(Rejection::Invalid(Invalid { field, reason })));
         }
         admission::check_encoded(command).map_err(CallError::Rejected)
-    }
-
-    /// Whether requests may have notes for the audit log: the cluster uses the format of entries that has them.
-    pub(crate) fn keeps_audit(&self) -> bool {
-        self.state.clock().is_ok_and(|clock| clock.has(Feature::AuditLog))
     }
 
     /// Refuses a request whose fences do not hold, if the refusal is sure to be what `apply` would say. Once a fence is lost,

@@ -51,9 +51,9 @@ impl<T> Attempt<T> {
             RequestOutcome::Rejected(rejection) => Self::Rejected(rejection),
             RequestOutcome::Unavailable(Unavailable::NotLeader { leader }) => Self::Elsewhere(leader),
             RequestOutcome::Unavailable(Unavailable::NoQuorum) => Self::Elsewhere(None),
-            RequestOutcome::Unavailable(
-                why @ (Unavailable::Draining | Unavailable::OlderVersion | Unavailable::NotFinalized { .. }),
-            ) => Self::Failed(CallError::Unavailable(why)),
+            RequestOutcome::Unavailable(why @ (Unavailable::Draining | Unavailable::NotFinalized { .. })) => {
+                Self::Failed(CallError::Unavailable(why))
+            }
             RequestOutcome::Unknown => Self::InDoubt,
         }
     }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketrail_core::command::{Receive, RecordChange, UseFormat};
-use ticketrail_core::{Command, Fault, Feature, GroupId, Query};
+use ticketrail_core::command::{RecordChange, UseFormat};
+use ticketrail_core::{Command, Fault, GroupId, Query};
 use tokio::time::{sleep, timeout_at};
 
 use crate::call::{Call, CallError, Freshness, Unavailable};
@@ -13,9 +13,12 @@ use crate::peer::members::MemberView;
 use crate::peer::program::Program;
 use crate::request::raft_groups::RaftGroups;
 use crate::request::shared::Shared;
+use crate::system::clock::Instant;
 
 /// The pause between two looks at whether the members, or the added Raft groups, have followed.
 const AGAIN: Duration = Duration::from_millis(50);
+/// The same for a request that waits for the first switch of a state. That takes one entry.
+const FORMAT_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long the members have to show that they are running. Their reports travel with heartbeats.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(2);
 
@@ -30,43 +33,39 @@ pub struct Finalized {
 }
 
 impl Shared {
+    /// Whether the state has a format in which this version serves. A new one has not, nor has one that an old release has left.
+    pub(crate) fn has_served_format(&self) -> bool {
+        self.entry_format().is_ok_and(|format| format >= UseFormat::OLDEST_SERVED)
+    }
+
     /// Refuses a request that needs a newer format than the cluster uses: applying it would raise the format. Each node does so before
     /// it forwards a call, because an older leader would drop what it does not know, and carry out the rest.
-    pub(crate) async fn check_format(self: &Arc<Self>, format: u32) -> Result<(), CallError> {
-        // A cluster takes the formats up to `FIRST_KEPT` by itself, and a request may be ahead of that.
-        let is_due = || format <= UseFormat::FIRST_KEPT && self.peers.common_format() >= Some(format);
-        if !Feature::FormatSwitch.is_in(format) || is_due() || self.entry_format()? >= format {
+    ///
+    /// Every request first waits, up to the `deadline`, until the state has a format that is served. So no other code has to ask
+    /// whether the cluster has a feature of that format.
+    pub(crate) async fn check_format(self: &Arc<Self>, format: u32, deadline: Instant) -> Result<(), CallError> {
+        if self.entry_format()? >= format.max(UseFormat::OLDEST_SERVED) {
             return Ok(());
         }
-        if format <= UseFormat::FIRST_KEPT {
-            return Err(CallError::Unavailable(Unavailable::OlderVersion));
-        }
         // Boxed, because it is rare and would make the future of every call larger.
-        match Box::pin(self.newest_entry_format()).await? {
-            uses if uses >= format => Ok(()),
-            uses if uses < UseFormat::FIRST_KEPT => Err(CallError::Unavailable(Unavailable::OlderVersion)),
-            uses => Err(CallError::Unavailable(Unavailable::NotFinalized { needs: format, uses })),
-        }
+        Box::pin(self.wait_for_format(format, deadline)).await
     }
 
-    /// Drops the progress, the stack traces and `overdue` from settlements until the cluster's format can hold them. SDKs add those by
-    /// themselves, so a refusal would keep workers from settling in the middle of an upgrade.
-    pub(crate) fn drop_unknown_reports(&self, command: &mut Command) -> Result<(), CallError> {
-        let Command::Commit(commit) = command else { return Ok(()) };
-        if commit.has_reports() && !Feature::Reports.is_in(self.entry_format()?) {
-            commit.drop_reports();
+    async fn wait_for_format(self: &Arc<Self>, needs: u32, deadline: Instant) -> Result<(), CallError> {
+        while !self.has_served_format() {
+            self.ensure_serving()?;
+            if self.is_cut_off() || self.config.clock.now() >= deadline {
+                return Err(CallError::Unavailable(Unavailable::NoQuorum));
+            }
+            sleep(FORMAT_POLL_INTERVAL).await;
         }
-        if commit.says_overdue() && !Feature::OverdueWork.is_in(self.entry_format()?) {
-            commit.drop_overdue();
+        if self.entry_format()? >= needs {
+            return Ok(());
         }
-        Ok(())
-    }
-
-    /// Drops `later_steps_first` and `answers_checks` from a receive, for the same reason.
-    pub(crate) fn drop_unknown_order(&self, receive: &mut Receive) -> Result<(), CallError> {
-        receive.later_steps_first = receive.later_steps_first && Feature::LaterStepsFirst.is_in(self.entry_format()?);
-        receive.answers_checks = receive.answers_checks && Feature::StepChecks.is_in(self.entry_format()?);
-        Ok(())
+        match self.newest_entry_format().await? {
+            uses if uses >= needs => Ok(()),
+            uses => Err(CallError::Unavailable(Unavailable::NotFinalized { needs, uses })),
+        }
     }
 
     /// The format of the cluster, as far as this node has applied the log.
@@ -82,19 +81,15 @@ impl Shared {
 
     /// The format that the leader proposes by itself, if any, while the state has the format `current`.
     pub(crate) fn due_format(&self, current: u32) -> Result<Option<UseFormat>, Fault> {
-        let Some(common) = self.peers.common_format() else { return Ok(None) };
-        let wanted = if self.peers.group() != GroupId::FIRST {
+        let format = if self.peers.group() != GroupId::FIRST {
             // The first group runs before any other starts.
             self.peering.node().map_or(Ok(current), |first| first.state.clock().map(|clock| clock.entry_format))?
-        } else if current < UseFormat::FIRST_KEPT
-            || (self.config.auto_finalize_upgrade && self.upgrade_obstacle().is_none())
-        {
-            common
+        } else if self.config.auto_finalize_upgrade && self.upgrade_obstacle().is_none() {
+            self.peers.common_format().unwrap_or(current)
         } else {
             current
         };
-        let format = wanted.min(common);
-        Ok((format > current && Feature::FormatSwitch.is_in(format)).then_some(UseFormat { format }))
+        Ok((format > current).then_some(UseFormat { format }))
     }
 
     /// Waits until each member has reported that it has applied the entry at `index`.
@@ -125,7 +120,7 @@ fn obstacle(members: &[MemberView]) -> Option<String> {
     let objection = |view: &MemberView| {
         let why = match view.program {
             _ if !view.alive => "is down".to_owned(),
-            Some(program) if program.entry_format >= Program::THIS.entry_format => return None,
+            Some(program) if !program.is_older() => return None,
             Some(program) => format!("runs {program}"),
             None => "has not reported its version".to_owned(),
         };
@@ -189,11 +184,12 @@ mod tests {
 
     #[test]
     fn each_member_that_is_old_or_down_or_unheard_is_named() {
-        let (new, old) = (Some(Program::THIS), Some(Program::from_wire(None, UseFormat::FIRST_KEPT)));
+        let previous = ticketrail_proto::raft::Version { major: 0, minor: 4, patch: 0 };
+        let (new, old) = (Some(Program::THIS), Some(Program::from_wire(Some(previous), UseFormat::OLDEST_SERVED)));
         assert_eq!(obstacle(&[member(1, true, new), member(2, true, new)]), None);
         let members = [member(1, true, new), member(2, true, old), member(3, false, new), member(4, true, None)];
         let why = obstacle(&members).expect("an obstacle");
-        let named = "but node 2 (rail-2) runs 0.1.0, and node 3 (rail-3) is down, and node 4 (rail-4) has not reported its version";
+        let named = "but node 2 (rail-2) runs 0.4.0, and node 3 (rail-3) is down, and node 4 (rail-4) has not reported its version";
         assert!(why.ends_with(named), "{why}");
     }
 }

@@ -4,26 +4,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use ticketrail_core::{Query, Rejection};
+use ticketrail_core::Rejection;
 use tokio::sync::watch;
 
 use crate::call::caller::Source;
-use crate::call::{Call, CallError, Freshness};
+use crate::call::{Call, CallError};
 use crate::request::shared::Shared;
 
 /// How long a follower tries to return leases.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Whether this node has applied all that is committed. One that shuts down cannot ask, and goes by what it knows.
-async fn catch_up(shared: &Arc<Shared>) -> bool {
-    shared.query(Query::Clock, Freshness::Linearizable).await.is_ok() || shared.is_draining()
-}
-
 /// Runs until the node stops.
 pub(crate) async fn run(shared: Arc<Shared>, mut stop: watch::Receiver<bool>) {
     let returning = async {
         loop {
-            let command = shared.releases.next(|| catch_up(&shared)).await;
+            let command = shared.releases.next().await;
             let call = Call { command, id: None, repeat: false, timeout: PATIENCE, audit: None, fences: Vec::new() };
             match shared.propose_with_retries(Source::default(), call).await {
                 // The singleton was taken from its holder already.

@@ -1,10 +1,10 @@
-//! Fences on an operator's change that its log entry cannot carry: those of another Raft group, and all before format 12.
+//! Fences on an operator's change that its log entry cannot carry: those of another Raft group.
 
 use std::time::Duration;
 
 use ticketrail_core::command::Fence;
 use ticketrail_core::reply::SingletonLost;
-use ticketrail_core::{Answer, Feature, GroupId, Query, Rejection};
+use ticketrail_core::{Answer, GroupId, Query, Rejection};
 use tokio::time::timeout;
 
 use crate::call::caller::Source;
@@ -15,9 +15,7 @@ use crate::request::shared::Shared;
 impl RaftGroups {
     /// Checks such fences with a read, and returns the call without them. `serving` is the group of its command.
     pub(crate) async fn read_fences(&self, source: Source, serving: &Shared, call: Call) -> Result<Call, CallError> {
-        let has_format = Feature::OperatorFences.is_in(serving.entry_format()?);
-        let fits =
-            |fence: &Fence| has_format && GroupId::of_namespace(&fence.singleton.namespace) == serving.peers.group();
+        let fits = |fence: &Fence| GroupId::of_namespace(&fence.singleton.namespace) == serving.peers.group();
         let (fences, to_read): (Vec<_>, Vec<_>) = call.fences.into_iter().partition(fits);
         match self.check_fences(source, to_read, call.timeout).await {
             Ok(()) => Ok(Call { fences, ..call }),

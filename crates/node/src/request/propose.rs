@@ -31,19 +31,16 @@ impl Shared {
     }
 
     /// Puts a command through the log, even while this node is shutting down.
-    pub(crate) async fn propose_with_retries(
-        self: &Arc<Self>,
-        source: Source,
-        mut call: Call,
-    ) -> Result<Done, CallError> {
+    pub(crate) async fn propose_with_retries(self: &Arc<Self>, source: Source, call: Call) -> Result<Done, CallError> {
         Self::check_shape(&call.command)?;
-        self.drop_unknown_reports(&mut call.command)?;
+        let deadline = self.config.clock.now() + call.timeout;
         // `finalize_upgrade` has checked the members. No client can send this command.
         if !matches!(call.command, Command::UseFormat(_)) {
-            self.check_format(call.command.format()).await.map_err(|error| self.final_error(error, call.repeat))?;
+            self.check_format(call.command.format(), deadline)
+                .await
+                .map_err(|error| self.final_error(error, call.repeat))?;
         }
-        let Call { command, id, mut repeat, timeout, audit, fences } = call;
-        let deadline = self.config.clock.now() + timeout;
+        let Call { command, id, mut repeat, timeout: _, audit, fences } = call;
         // These commands need no session of this node: to renew or end a session twice has the same effect as once.
         // Their rejection can also say that a session has ended, but it means the caller's session and not one of ours.
         let ours = id.is_none() && !is_about_a_session(&command);
@@ -51,7 +48,7 @@ impl Shared {
             Some(id) => Request::of(id, command),
             None => Request::anonymous(command),
         };
-        request.audit = audit.and_then(|note| note.for_format(self.state.clock().ok()?.entry_format));
+        request.audit = audit;
         request.fences = fences;
         let mut slot: Option<Slot> = None;
         let mut route = Route::new(self);

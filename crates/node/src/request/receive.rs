@@ -15,7 +15,7 @@ use tokio::time::timeout_at;
 
 pub(crate) use self::room::{NoRoom, Polled};
 use crate::call::caller::Source;
-use crate::call::room::{Room, shrink};
+use crate::call::room::Room;
 use crate::call::sessions::{Slot, is_spoiled};
 use crate::call::{CallError, Deliveries, ReceiveCall, ReceiveError, Unavailable};
 use crate::leader::batching::handles_of;
@@ -112,17 +112,14 @@ impl Shared {
         let _in_progress = Arc::clone(&self.receiving);
         self.ensure_serving()?;
         Self::check_receive(&call.receive)?;
-        self.drop_unknown_order(&mut call.receive)?;
-        if !call.receive.fences.is_empty() {
-            let format = Command::Receive(call.receive.clone()).format();
-            self.check_format(format).await.map_err(|error| self.final_error(error, call.repeat))?;
-        }
+        let begun = self.config.clock.now();
+        let format = Command::Receive(call.receive.clone()).format();
+        self.check_format(format, begun + PATIENCE).await.map_err(|error| self.final_error(error, call.repeat))?;
         call.receive.max_bytes = call.receive.max_bytes.min(limits::ANSWER_BYTES_MAX as u64);
         call.wait = call.wait.min(Duration::from_millis(limits::WAIT_MAX_MS));
         if let Some(id) = call.id {
             call.id = Request::of(id, Command::Receive(call.receive.clone())).id;
         }
-        let begun = self.config.clock.now();
         let deadline = begun + call.wait;
         let mut receiving = LongPoll { source, ..LongPoll::new(call, begun) }.within(room);
         loop {
@@ -201,14 +198,11 @@ impl Shared {
         receiving: &mut LongPoll,
         deadline: Instant,
     ) -> Polled {
-        if let Some(ended) = self.until_room_to_forward(receiving, deadline).await {
+        if let Some(ended) = self.until_room_to_forward(receiving).await {
             return ended;
         }
         let now = self.config.clock.now();
-        let mut receive = receiving.call.receive.clone();
-        // A leader of 0.3.0 knows nothing of the room.
-        shrink(&mut receive, receiving.room.as_ref());
-        let command = Command::Receive(receive);
+        let command = Command::Receive(receiving.call.receive.clone());
         let request = match receiving.call.id {
             Some(id) => Request { id: Some(id), ..Request::anonymous(command) },
             None => {

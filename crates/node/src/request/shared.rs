@@ -103,7 +103,6 @@ impl Shared {
 
     /// Ends the receives that wait with `Draining`, and refuses later ones. A receive that is in the log still gets its messages.
     pub(crate) fn close_receives(&self) {
-        self.releases.stop_keeping();
         self.waiting_receives.close(&Unavailable::Draining);
         self.forwarding.drain();
         self.hints.watches.close();
@@ -114,12 +113,12 @@ impl Shared {
         Arc::strong_count(&self.receiving) > 1
     }
 
-    /// Whether clients can be served here. Three things must be true: this node leads and has applied the entries
-    /// before its term, or it follows a known leader; it is not isolated; and it has a session for calls without a
-    /// request id.
+    /// Whether clients can be served here. Four things must be true: this node leads and has applied the entries
+    /// before its term, or it follows a known leader; it is not isolated; it has a session for calls without a
+    /// request id; and its state has a format that is served.
     pub(crate) fn serves(&self) -> bool {
         let able = self.broken.reason().is_none() && !self.is_draining();
-        able && self.reaches_leader() && self.sessions.has_any()
+        able && self.reaches_leader() && self.sessions.has_any() && self.has_served_format()
     }
 
     /// Whether this node leads, or follows a known leader, and is not isolated.

@@ -138,7 +138,6 @@ impl Cluster {
     /// Starts a node in each place, and waits until one leads and all use the newest format.
     pub(crate) async fn start_all(&mut self) {
         self.start_places().await;
-        // Until then, what only new versions know is refused.
         until_async("all nodes use the newest format", async || {
             let formats = self.running.values().map(|running| entry_format(running, Freshness::StaleOk));
             join_all(formats).await.into_iter().all(|format| format >= Some(UseFormat::newest().format))

@@ -133,10 +133,6 @@ async fn what_goes_through_a_follower_follows_the_leadership_where_it_is_sent() 
 struct SmallRoom;
 
 impl ReplyRoom for SmallRoom {
-    fn has_reserve(&self) -> bool {
-        false
-    }
-
     fn fits(&self, bytes: usize) -> bool {
         bytes < 1_000 || bytes == usize::MAX
     }

@@ -41,7 +41,8 @@ impl Line {
 
     fn header(&self, from: u64) -> Option<pb::Header> {
         let (cluster, to, protocol) = (self.cluster.clone(), self.to, PROTOCOL);
-        Some(pb::Header { cluster, group: 1, from, to, protocol, wall_ms: 1, ..pb::Header::default() })
+        let entry_format = ticketrail_core::command::UseFormat::newest().format;
+        Some(pb::Header { cluster, group: 1, from, to, protocol, wall_ms: 1, entry_format, ..pb::Header::default() })
     }
 
     /// The last entry of the node's log. A node tells it to any node that asks for its vote.

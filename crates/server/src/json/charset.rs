@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8};
+use ticketrail_input::text::utf16;
 use tonic::Code;
 
 use super::error::Failure;
@@ -17,16 +18,18 @@ pub(super) fn named_in(content_type: &str) -> Option<&'static Encoding> {
 /// The text of a request. What its bytes show counts before the `named` charset, which many libraries add unasked.
 pub(super) fn decode<'a>(body: &'a [u8], named: Option<&'static Encoding>) -> Result<Cow<'a, str>, Failure> {
     let wrong = |but: &str| Failure::new(Code::InvalidArgument, format!("expected JSON in UTF-8 or UTF-16, but {but}"));
-    // JSON begins with an ASCII character, so the zeros in its first bytes tell the encoding (RFC 4627, section 3).
-    let (encoding, text) = match body {
-        [0xFF, 0xFE, 0, 0, ..] | [0, 0, ..] | [_, 0, 0, 0, ..] => return Err(wrong("it is in UTF-32, or no text")),
-        [0x1F, 0x8B, ..] => return Err(wrong("it is compressed; add the header content-encoding: gzip")),
-        [0xEF, 0xBB, 0xBF, text @ ..] => (UTF_8, text),
-        [0xFF, 0xFE, text @ ..] | text @ [_, 0, ..] => (UTF_16LE, text),
-        [0xFE, 0xFF, text @ ..] | text @ [0, ..] => (UTF_16BE, text),
-        text => match str::from_utf8(text) {
+    // A request begins with two ASCII characters, so its first four bytes tell the encoding (RFC 4627, section 3).
+    let wide = match (body, utf16(body.get(..4).unwrap_or(body))) {
+        ([0, 0, ..] | [_, 0, 0, 0, ..], _) | (_, Err(_)) => return Err(wrong("it is in UTF-32, or no text")),
+        ([0x1F, 0x8B, ..], _) => return Err(wrong("it is compressed; add the header content-encoding: gzip")),
+        (_, Ok(wide)) => wide,
+    };
+    let (encoding, text) = match (Encoding::for_bom(body), wide) {
+        (Some((encoding, mark)), _) => (encoding, &body[mark..]),
+        (None, Some(encoding)) => (encoding, body),
+        (None, None) => match str::from_utf8(body) {
             Ok(text) => return Ok(text.into()),
-            Err(_) => (named.filter(|named| named.is_ascii_compatible()).unwrap_or(UTF_8), text),
+            Err(_) => (named.filter(|named| named.is_ascii_compatible()).unwrap_or(UTF_8), body),
         },
     };
     encoding.decode_without_bom_handling_and_without_replacement(text).ok_or_else(|| {

@@ -42,14 +42,14 @@ pub(super) const CRATES: &[Row] = &[
     Row {
         package: "ticketrail-core",
         uses: &[],
-        outside: Some(&["bytes", "prost", "siphasher", "thiserror", "twox-hash"]),
+        outside: Some(&["base16ct", "bytes", "prost", "siphasher", "thiserror", "twox-hash"]),
         outside_in_tests: &["goldenscript", "proptest", "serde_json"],
         never_reaches: &["tokio", "tonic", "librocksdb-sys", "tracing", "rand"],
     },
     Row {
         package: "ticketrail-cron",
         uses: &["ticketrail-input"],
-        outside: Some(&["croner", "humantime", "jiff", "thiserror"]),
+        outside: Some(&["croner", "jiff", "thiserror"]),
         outside_in_tests: &["proptest"],
         never_reaches: &["tokio", "tonic", "librocksdb-sys"],
     },

@@ -34,11 +34,10 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{- end }}
 
 {{/* The server's settings, as JSON. A leader hint names a pod. Outside this Kubernetes cluster that name leads nowhere, or to a release of
-the same name in another one. Servers before 0.3.0 would refuse the key. */}}
+the same name in another one. */}}
 {{- define "ticketrail.settings" -}}
 {{- $settings := deepCopy (.Values.settings | default dict) }}
-{{- $isOld := regexMatch "^v?0\\.[0-2]\\." (toString .Values.image.tag) }}
-{{- if and (ne .Values.service.type "ClusterIP") (not (hasKey $settings "leader_hints")) (not $isOld) }}
+{{- if and (ne .Values.service.type "ClusterIP") (not (hasKey $settings "leader_hints")) }}
 {{- $_ := set $settings "leader_hints" false }}
 {{- end }}
 {{- if (.Values.ingress).enabled }}
@@ -50,7 +49,7 @@ the same name in another one. Servers before 0.3.0 would refuse the key. */}}
 {{- toJson $settings }}
 {{- end }}
 
-{{/* The security contexts of all pods and of all containers. Values that Helm has reused from 0.2.0 lack them, and get the defaults. */}}
+{{/* The security contexts of all pods and of all containers. Values that Helm reuses may lack them, and get the defaults. */}}
 {{- define "ticketrail.podSecurity" -}}
 {{- $user := dict "runAsNonRoot" true "runAsUser" 65532 "runAsGroup" 65532 "fsGroup" 65532 "fsGroupChangePolicy" "OnRootMismatch" }}
 {{- $default := set $user "seccompProfile" (dict "type" "RuntimeDefault") -}}

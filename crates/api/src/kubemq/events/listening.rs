@@ -208,7 +208,7 @@ impl Listening {
         self.all_written().await;
         // If the queue of a subscriber that listens is gone, its presence makes another one.
         let auto_create = !self.channel.is_stored;
-        // Before entry format 12, an ack at once needs room for the largest answer. A lease needs it only for its own.
+        // A client that is short of room may never read its answer. Leased messages then come back, and acked ones would be lost.
         let receive =
             Receive { auto_ack: self.receive.auto_ack && self.share.fits(usize::MAX), ..self.receive.clone() };
         let call = ReceiveCall { receive, id: None, repeat: false, wait: WAIT, auto_create };

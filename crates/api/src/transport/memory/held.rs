@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use ticketrail_core::limits;
 use tonic::Response;
 
-use super::{Buffers, Connection, Memory, Pressure, Share};
+use super::{Buffers, Connection, Memory, Share};
 use crate::status::Refusal;
 
 impl Memory {
@@ -47,13 +47,6 @@ impl Share {
 
     fn is_far_beyond(&self) -> bool {
         self.1.unsent.load(Ordering::Relaxed) >= self.0.all.buffers().unsent().ceiling_of_requester()
-    }
-
-    /// Whether the node can spare the memory for an answer beyond the limits, and still serve the clients that have read everything.
-    pub(crate) fn has_reserve(&self) -> bool {
-        let all = &self.0.all;
-        let spares_others = self.is_far_beyond() || all.shared_unsent() < all.buffers().unsent().of_all * 2;
-        spares_others && all.pressure() == Pressure::Low && all.unsent_bytes() < all.buffers().limit / 3
     }
 
     /// Counts an answer in a protocol other than gRPC, until the last clone of the returned bytes is dropped.

@@ -199,18 +199,6 @@ fn small_answers_on_many_connections_cost_no_other_client_its_room() {
 }
 
 #[test]
-fn the_reserve_is_bounded_and_leaves_room_for_a_client_that_has_read_everything() {
-    for hosts in [1, 4, 30] {
-        let memory = Memory::default();
-        memory.observe(512 << 20, 0);
-        let connect = |host| memory.share(Some([10, 0, 0, host].into()));
-        let stalled = (1..=hosts).cycle().take(900).map(connect);
-        let unread: Vec<_> = stalled.filter(Share::has_reserve).map(|share| share.hold_anyway(1 << 20)).collect();
-        assert!((96..=171).contains(&unread.len()) && connect(99).fits(usize::MAX), "{hosts}: {}", unread.len());
-    }
-}
-
-#[test]
 fn after_the_limit_is_lowered_one_client_does_not_hold_the_room_of_all() {
     let memory = Memory::default();
     memory.observe(4 << 30, 0);

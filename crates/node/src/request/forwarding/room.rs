@@ -1,6 +1,6 @@
 //! What a leader knows of a follower's room for messages.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -21,8 +21,6 @@ pub(crate) struct FollowerRoom {
     unsent: AtomicUsize,
     /// The polls whose clients lack room at the follower, each with the most bytes that fit.
     paused: Mutex<BTreeMap<u64, usize>>,
-    /// Those among them that get nothing beyond that.
-    no_reserve: Mutex<BTreeSet<u64>>,
 }
 
 impl FollowerRoom {
@@ -35,15 +33,13 @@ impl FollowerRoom {
         self.unsent.load(Ordering::Relaxed) < FOLLOWER_BYTES
     }
 
-    /// Allows a poll only a small reply, and no reserve, until the next [`Self::pause`].
+    /// Allows a poll only a small reply until the next [`Self::pause`].
     pub(super) fn keep_small(&self, call: u64) {
         self.paused.lock().entry(call).or_insert(limits::SMALL_ANSWER_BYTES);
-        self.no_reserve.lock().insert(call);
     }
 
     /// Pauses these polls, and resumes all others.
-    pub(super) fn pause(&self, pb::Pause { calls, small_only, no_reserve }: pb::Pause) {
-        *self.no_reserve.lock() = no_reserve.into_iter().collect();
+    pub(super) fn pause(&self, pb::Pause { calls, small_only, no_reserve: _ }: pb::Pause) {
         let small_only = small_only.into_iter().map(|call| (call, limits::SMALL_ANSWER_BYTES));
         *self.paused.lock() = small_only.chain(calls.into_iter().map(|call| (call, 0))).collect();
     }
@@ -60,10 +56,6 @@ struct PollRoom {
 impl ReplyRoom for PollRoom {
     fn fits(&self, bytes: usize) -> bool {
         self.follower.keeps_up() && self.follower.paused.lock().get(&self.call).is_none_or(|most| bytes <= *most)
-    }
-
-    fn has_reserve(&self) -> bool {
-        self.follower.keeps_up() && !self.follower.no_reserve.lock().contains(&self.call)
     }
 
     fn patience(&self) -> Duration {

@@ -53,7 +53,7 @@ pub(super) fn of_deliveries(attempt: Polled) -> Outcome {
     })
 }
 
-pub(super) fn of_no_room(no_room: NoRoom) -> Outcome {
+fn of_no_room(no_room: NoRoom) -> Outcome {
     let no_room = match no_room {
         NoRoom::Waited => pb::NoRoom::default(),
         NoRoom::Released => pb::NoRoom { tokens: Vec::new(), released: true },
@@ -87,9 +87,9 @@ fn of_error(error: CallError) -> Outcome {
         CallError::Rejected(rejection) => rejected(rejection),
         CallError::Unavailable(Unavailable::NotLeader { leader }) => refused(Why::NotLeader(leader.unwrap_or(0))),
         // The node that took the call has looked at its format.
-        CallError::Unavailable(
-            Unavailable::NoQuorum | Unavailable::OlderVersion | Unavailable::NotFinalized { .. },
-        ) => refused(Why::NoQuorum(pb::Nothing {})),
+        CallError::Unavailable(Unavailable::NoQuorum | Unavailable::NotFinalized { .. }) => {
+            refused(Why::NoQuorum(pb::Nothing {}))
+        }
         CallError::Unavailable(Unavailable::Draining) => refused(Why::Draining(pb::Nothing {})),
         CallError::DiskLow => refused(Why::DiskLow(pb::Nothing {})),
         CallError::Overloaded { queued_bytes } => {
@@ -178,7 +178,7 @@ pub(super) fn tokens(outcome: Outcome) -> Vec<Bytes> {
 }
 
 /// A copy of a token. One that shared its buffer with the bodies would keep them in memory.
-pub(super) fn token_of(token: &[u8]) -> Bytes {
+fn token_of(token: &[u8]) -> Bytes {
     Bytes::copy_from_slice(token)
 }
 

@@ -13,9 +13,9 @@ use tokio::time::timeout;
 use super::{LongPoll, NoRoom, Polled};
 use crate::call::Deliveries;
 use crate::call::room::{ROOM_GRACE, Room};
-use crate::leader::lease_release::{LeaseReleases, has_node_releases};
+use crate::leader::lease_release::LeaseReleases;
 use crate::leader::proposal_queue::{ReplyReceiver, RequestOutcome};
-use crate::raft::consensus::{AppliedState, Role};
+use crate::raft::consensus::Role;
 use crate::request::attempt::Attempt;
 use crate::request::read::FEW;
 use crate::request::shared::Shared;
@@ -28,23 +28,20 @@ enum Read {
     /// They count against the room now.
     Fit(Vec<Delivery>),
     /// They were dropped again. `lease` is what is left of the shortest lease.
-    TooLarge { room: Room, bytes: usize, lease: Duration, may_use_reserve: bool, tokens: Vec<Bytes> },
+    TooLarge { room: Room, bytes: usize, lease: Duration, tokens: Vec<Bytes> },
 }
 
 impl Read {
-    fn within(room: Option<Room>, deliveries: Vec<Delivery>, state: &dyn AppliedState) -> Self {
+    fn within(room: Option<Room>, deliveries: Vec<Delivery>) -> Self {
         let Some(room) = room.filter(|_| !deliveries.is_empty()) else { return Self::Fit(deliveries) };
         let bytes = deliveries.iter().map(bytes_of).sum();
-        // In an older format, a release would put a saga's step in doubt.
-        let may_use_reserve = || deliveries.iter().any(|delivery| delivery.saga.is_some()) && !has_node_releases(state);
-        if room.fits(bytes) || (may_use_reserve() && room.has_reserve()) {
+        if room.fits(bytes) {
             room.fill(bytes);
             return Self::Fit(deliveries);
         }
         let lease = deliveries.iter().map(|delivery| delivery.remaining_ms).min().unwrap_or_default();
-        let may_use_reserve = may_use_reserve();
         let tokens = deliveries.into_iter().map(|delivery| delivery.token).collect();
-        Self::TooLarge { room, bytes, lease: Duration::from_millis(lease), may_use_reserve, tokens }
+        Self::TooLarge { room, bytes, lease: Duration::from_millis(lease), tokens }
     }
 }
 
@@ -78,20 +75,16 @@ impl Shared {
                     let origin = self.origin_of(term);
                     return Attempt::Done(Ok(Deliveries { deliveries, reply: Some(reply), origin, waited }));
                 }
-                Ok(Read::TooLarge { tokens, may_use_reserve: false, .. }) if reply.replayed => break tokens,
-                // An older format has no `max_first_bytes`. A wait would only keep the message from other workers.
-                Ok(Read::TooLarge { tokens, bytes, may_use_reserve: false, .. })
-                    if receiving.tries_small && bytes > SMALL_ANSWER_BYTES =>
-                {
+                Ok(Read::TooLarge { tokens, .. }) if reply.replayed => break tokens,
+                // It has asked for a small reply. A wait would only keep the message from other workers.
+                Ok(Read::TooLarge { tokens, bytes, .. }) if receiving.tries_small && bytes > SMALL_ANSWER_BYTES => {
                     break tokens;
                 }
-                Ok(Read::TooLarge { room, bytes, lease, may_use_reserve, tokens }) => {
-                    // Most of the lease is for the work. But a step waits longer before it is put in doubt.
-                    let longest = self.config.clock.now()
-                        + if may_use_reserve { lease / 4 * 3 } else { ROOM_GRACE.min(lease / 4) };
+                Ok(Read::TooLarge { room, bytes, lease, tokens }) => {
+                    // Most of the lease is for the work.
+                    let longest = self.config.clock.now() + ROOM_GRACE.min(lease / 4);
                     let by = *room_by.get_or_insert(longest.min(receiving.room_by()));
-                    let fits = || room.fits(bytes) || (may_use_reserve && room.has_reserve());
-                    let is_over = self.look_until(by, || fits() || !self.leads_in(term)).await;
+                    let is_over = self.look_until(by, || room.fits(bytes) || !self.leads_in(term)).await;
                     if is_over != Ok(true) || !self.leads_in(term) {
                         break tokens;
                     }
@@ -123,7 +116,7 @@ impl Shared {
     /// The room is checked where the bodies are read, because nothing may poll this receive for a long time after that.
     async fn read_leased(&self, received: Received, room: Option<Room>) -> Result<Read, Fault> {
         let (state, is_quick) = (self.state.clone(), received.handles.len() <= FEW);
-        let read = move || state.deliveries(received).map(|deliveries| Read::within(room, deliveries, &*state));
+        let read = move || state.deliveries(received).map(|deliveries| Read::within(room, deliveries));
         if is_quick { read() } else { self.config.work.run(read).await }
     }
 }

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use ticketrail_core::Fault;
 use ticketrail_core::command::{QueueRef, Receive};
 use ticketrail_core::limits::SMALL_ANSWER_BYTES;
-use ticketrail_core::{Fault, Feature};
 use tokio::time::{sleep, timeout};
 
 use super::LongPoll;
@@ -53,26 +53,9 @@ impl LongPoll {
 
 impl Shared {
     /// Waits until the leader may be able to serve the receive. Otherwise returns the end of the attempt.
-    pub(super) async fn until_room_to_forward(&self, receiving: &LongPoll, deadline: Instant) -> Option<Polled> {
-        let (room, by) = (receiving.room_to_propose()?, receiving.room_by());
-        loop {
-            let fits = self.look_until(by, || room.fits(usize::MAX) || self.fits_small(receiving, room)).await;
-            if fits != Ok(true) || room.fits(usize::MAX) || self.has_small_receives() {
-                return ended(fits);
-            }
-            // The leader may run 0.3.0, and lease a message of any size. So the receive waits here for a small one.
-            let now = self.config.clock.now();
-            let until = match self.smallest_next(receiving).await {
-                Ok(Some(bytes)) if bytes > SMALL_ANSWER_BYTES as u64 && now >= by => return ended(Ok(false)),
-                Ok(Some(bytes)) if bytes > SMALL_ANSWER_BYTES as u64 => by.min(now + LONGEST_RETRY),
-                Ok(None) if now < deadline => deadline.min(now + SHORTEST_RETRY),
-                Ok(_) => return None,
-                Err(error) => return Some(Attempt::Failed(error)),
-            };
-            if let Err(error) = self.look_until(until, || room.fits(usize::MAX)).await {
-                return Some(Attempt::Failed(error));
-            }
-        }
+    pub(super) async fn until_room_to_forward(&self, receiving: &LongPoll) -> Option<Polled> {
+        let room = receiving.room_to_propose()?;
+        ended(self.look_until(receiving.room_by(), || room.fits(1)).await)
     }
 
     /// Waits until a receive that was withdrawn should try again. Otherwise returns the end of the attempt.
@@ -85,7 +68,7 @@ impl Shared {
             if fits != Ok(false) || self.config.clock.now() >= by {
                 return ended(fits);
             }
-            wait = if self.fits_small(receiving, &room) {
+            wait = if room.fits(1) {
                 match self.smallest_next(receiving).await {
                     Ok(Some(bytes)) if bytes > SMALL_ANSWER_BYTES as u64 => LONGEST_RETRY,
                     Ok(bytes) => {
@@ -106,19 +89,10 @@ impl Shared {
         let room = receiving.room.as_ref();
         receiving.tries_small |=
             receiving.room_to_propose().is_none() && room.is_some_and(|room| !room.fits(usize::MAX));
-        if receiving.tries_small && self.has_small_receives() {
+        if receiving.tries_small {
             shrink(receive, room);
             receive.max_first_bytes = SMALL_ANSWER_BYTES as u64;
         }
-    }
-
-    /// Whether the receive may ask for a small reply. In an older format it may get a large one, which only a lease can give back.
-    fn fits_small(&self, receiving: &LongPoll, room: &Room) -> bool {
-        room.fits(1) && (!receiving.call.receive.auto_ack || self.has_small_receives())
-    }
-
-    fn has_small_receives(&self) -> bool {
-        self.entry_format().is_ok_and(|format| Feature::SmallReceives.is_in(format))
     }
 
     async fn smallest_next(&self, receiving: &LongPoll) -> Result<Option<u64>, CallError> {

@@ -3,12 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use prost::Message as _;
 use ticketrail_proto::raft::{self as pb, forward_reply::Outcome};
 
 use crate::call::room::{ReplyRoom, Room};
-use crate::request::forwarding::wire;
-use crate::request::receive::NoRoom;
 
 /// All rooms are checked after so many bytes of messages, and so many more for each room, since a check then takes longer.
 const CHECK_BYTES: usize = 1 << 20;
@@ -34,16 +31,12 @@ impl Pauses {
     pub(super) fn starts_small(&mut self, call: u64) -> bool {
         let lacks_room = self.rooms.get(&call).and_then(Weak::upgrade).is_some_and(|room| !room.fits(usize::MAX));
         self.paused.small_only.extend(lacks_room.then_some(call));
-        self.paused.no_reserve.extend(lacks_room.then_some(call));
         lacks_room
     }
 
     /// Counts the answer to a call against its room, if it has one. Returns whether there is a change to send.
-    pub(super) fn answered(&mut self, call: u64, outcome: &mut Outcome) -> bool {
+    pub(super) fn answered(&mut self, call: u64, outcome: &Outcome) -> bool {
         let Some(room) = self.rooms.remove(&call).and_then(|room| room.upgrade()) else { return false };
-        if let Some(no_room) = past_pause(outcome, &room) {
-            *outcome = wire::of_no_room(no_room);
-        }
         let bytes = outcome.encoded_len();
         room.fill(bytes);
         self.unchecked_bytes += bytes;
@@ -57,7 +50,6 @@ impl Pauses {
             let Some(room) = room.upgrade() else { return false };
             if !room.fits(usize::MAX) {
                 if room.fits(1) { &mut paused.small_only } else { &mut paused.calls }.push(*call);
-                paused.no_reserve.extend((!room.has_reserve()).then_some(*call));
             }
             true
         });
@@ -76,17 +68,6 @@ impl Pauses {
     }
 }
 
-/// The leases that a leader of 0.3.0 has sent although they do not fit. It would go on sending them. Steps of sagas may use the reserve.
-fn past_pause(outcome: &Outcome, room: &Room) -> Option<NoRoom> {
-    let Outcome::Polled(pb::Polled { honours_pauses: false, messages, .. }) = outcome else { return None };
-    // Messages that were acked have no token.
-    if messages.first()?.token.is_empty() || room.fits(messages.iter().map(pb::PolledMessage::encoded_len).sum()) {
-        return None;
-    }
-    let is_kept = messages.iter().any(|message| message.saga.is_some()) && room.has_reserve();
-    (!is_kept).then(|| NoRoom::Leased(messages.iter().map(|message| wire::token_of(&message.token)).collect()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -94,44 +75,20 @@ mod tests {
     use crate::request::forwarding::room::FollowerRoom;
 
     #[test]
-    fn without_a_reserve_steps_are_paused_or_else_dropped() {
-        let saga = Some(Default::default());
-        let step =
-            pb::PolledMessage { token: "token".into(), content: vec![0; 200].into(), saga, ..Default::default() };
-        for honours_pauses in [false, true] {
-            let outcome =
-                Outcome::Polled(pb::Polled { honours_pauses, messages: vec![step.clone()], ..Default::default() });
-            let is_dropped = |room: Room| past_pause(&outcome, &room).is_some();
-            assert_eq!([0, 100].map(|bytes| is_dropped(TestRoom::with(bytes))), [!honours_pauses, false]);
-        }
+    fn a_poll_without_room_starts_small_and_is_paused_at_the_next_check() {
         for bytes in [0, 100] {
             let (mut pauses, room, at_leader): (_, Room, Arc<FollowerRoom>) =
                 (Pauses::default(), TestRoom::with(bytes), Arc::default());
+            let fits = || [1, usize::MAX].map(|size| at_leader.of_poll(1, room.patience()).fits(size));
             pauses.watch(1, &room);
             assert!(pauses.starts_small(1));
             at_leader.keep_small(1);
-            assert!(!at_leader.of_poll(1, room.patience()).has_reserve());
+            assert_eq!(fits(), [true, false]);
             pauses.check();
-            at_leader.pause(pauses.take_change().expect("a pause"));
-            assert_eq!(at_leader.of_poll(1, room.patience()).has_reserve(), bytes > 0);
-        }
-    }
-
-    #[test]
-    fn only_leased_bodies_from_an_older_leader_are_dropped_if_they_do_not_fit() {
-        let is_dropped = |honours_pauses, token: &'static str, bytes| {
-            let message =
-                pb::PolledMessage { token: token.into(), content: vec![0; bytes].into(), ..Default::default() };
-            let mut outcome =
-                Outcome::Polled(pb::Polled { honours_pauses, messages: vec![message], ..Default::default() });
-            let (mut pauses, room): (_, Room) = (Pauses::default(), TestRoom::with(100));
-            pauses.watch(1, &room);
-            pauses.answered(1, &mut outcome);
-            outcome == wire::of_no_room(NoRoom::Leased(vec![token.into()]))
-        };
-        assert!(is_dropped(false, "token", 200));
-        for (honours_pauses, token, bytes) in [(true, "token", 200), (false, "", 200), (false, "token", 50)] {
-            assert!(!is_dropped(honours_pauses, token, bytes));
+            if let Some(pause) = pauses.take_change() {
+                at_leader.pause(pause);
+            }
+            assert_eq!(fits(), [bytes > 0, false]);
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use ticketrail_proto::raft::{self as pb, forward_reply::Outcome, forward_request::What};
@@ -163,8 +162,8 @@ impl LeaderStream {
     }
 
     /// Passes an answer of the leader on to its attempt.
-    pub(super) fn told(&self, call: u64, mut outcome: Outcome) {
-        if self.inner.lock().pauses.answered(call, &mut outcome) {
+    pub(super) fn told(&self, call: u64, outcome: Outcome) {
+        if self.inner.lock().pauses.answered(call, &outcome) {
             self.filled.notify_one();
         }
         // The call counts as in flight until its leases are handed on, because a shutdown waits for both.
@@ -251,13 +250,6 @@ fn give_back(releases: &LeaseReleases, unread: Outcome, repeats: Repeats) {
     let tokens = match (unread, repeats) {
         // These were kept for a repeat.
         (Outcome::Refused(pb::Refused { no_room: Some(kept), .. }), Repeats::Over) => kept.tokens,
-        // In an older format, a release could overtake the repeat. The answer may have been on its way for a while.
-        (Outcome::Polled(polled), Repeats::Possible) if !releases.has_node_releases() => {
-            for message in polled.messages.iter().filter(|message| !message.token.is_empty()) {
-                releases.give_back_after(&message.token, Duration::from_millis(message.lease_remaining_ms / 2));
-            }
-            return;
-        }
         (unread, _) => wire::tokens(unread),
     };
     releases.give_back_unseen(tokens, repeats);

@@ -50,21 +50,3 @@ async fn a_lost_fence_refuses_a_new_purge_but_a_repeat_gets_its_outcome() {
     follower.stop().await;
     leader.stop().await;
 }
-
-#[tokio::test(start_paused = true)]
-async fn in_format_11_the_fence_is_read_first_and_the_format_stays() {
-    let (_net, leader, follower) = pair_in(11).await;
-    let epoch = acquire(&leader).await;
-    call(&leader.handle, enqueue("orders", "old")).await.expect("an enqueue");
-    follower.handle.call(purge(epoch, None)).await.expect("a purge");
-    assert_eq!((ready(&leader).await, leader.handle.first().entry_format()), (0, Ok(11)));
-
-    release(&leader, epoch).await;
-    call(&leader.handle, enqueue("orders", "new")).await.expect("an enqueue");
-    let late = follower.handle.call(purge(epoch, None)).await;
-    assert!(matches!(late, Err(CallError::Rejected(Rejection::SingletonLost(_)))), "{late:?}");
-    assert_eq!(follower.handle.call(Call { repeat: true, ..purge(epoch, None) }).await, Err(CallError::Unknown));
-    assert_eq!(ready(&leader).await, 1);
-    follower.stop().await;
-    leader.stop().await;
-}

@@ -1,6 +1,7 @@
 //! Forwarding between a real leader and stand-ins for followers, over a network in memory.
 
 mod fences;
+mod formats;
 mod net;
 mod rig;
 mod rooms;

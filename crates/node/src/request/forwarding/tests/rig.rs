@@ -42,7 +42,6 @@ use crate::raft::SnapshotCounts;
 use crate::raft::consensus::{
     AppliedState, Consensus, LogMetrics, ProposalOutcome, ProposalResult, RaftStatus, ReadRefused, Role,
 };
-use crate::raft::repeated_leases::RepeatedLeases;
 use crate::request::admission::Admission;
 use crate::request::forwarding::follower::ForwardingClient;
 use crate::request::forwarding::leader::{ForwardServer, ForwardedCalls};
@@ -64,26 +63,14 @@ impl Leader {
         Self::start_on(net, config, Arc::default(), Arc::default()).await
     }
 
-    /// Starts a cluster that stays in this entry format.
+    /// Starts a cluster on a state of this entry format.
     pub(super) async fn start_in(net: &Net, config: NodeConfig, format: u32) -> Self {
-        let init = InitCluster { secret: vec![7; 32].into(), restored_ms: 0 };
-        let requests = [Command::InitCluster(init), Command::UseFormat(UseFormat { format })].map(Request::anonymous);
-        let (entry, state) = (Entry::new(Timestamp(1_700_000_000_000), requests.into()), Arc::<MemState>::default());
-        let store = AnyState::new(state.clone());
-        let outcome = store.read(|view| ticketrail_core::apply(view, LogPosition { term: 0, index: 0 }, &entry));
-        store.commit(&outcome.expect("an outcome").writes, &store.applied()).expect("a commit");
-        Self::start_on(net, NodeConfig { auto_finalize_upgrade: false, ..config }, Arc::default(), state).await
+        Self::start_on(net, NodeConfig { auto_finalize_upgrade: false, ..config }, Arc::default(), state_in(format))
+            .await
     }
 
     pub(super) async fn start_on(net: &Net, config: NodeConfig, log: Arc<MemLog>, state: Arc<MemState>) -> Self {
-        let node = Node::start(
-            config,
-            log.clone(),
-            (state.clone(), Arc::new(|_| Ok(AnyState::new(Arc::new(MemState::default()))))),
-            Disk::endless(),
-        )
-        .await
-        .expect("a node");
+        let node = start_node(config, log.clone(), state.clone()).await;
         let handle = node.handle();
         tokio::time::timeout(SOON, handle.serving()).await.expect("a leader");
         let server = serve(net, handle.first());
@@ -109,6 +96,22 @@ impl Leader {
     }
 }
 
+pub(super) async fn start_node(config: NodeConfig, log: Arc<MemLog>, state: Arc<MemState>) -> Node {
+    let open = Arc::new(|_| Ok(AnyState::new(Arc::new(MemState::default()))));
+    Node::start(config, log, (state, open), Disk::endless()).await.expect("a node")
+}
+
+/// The state of a cluster that has only been founded, in this entry format.
+pub(super) fn state_in(format: u32) -> Arc<MemState> {
+    let init = InitCluster { secret: vec![7; 32].into(), restored_ms: 0 };
+    let requests = [Command::InitCluster(init), Command::UseFormat(UseFormat { format })].map(Request::anonymous);
+    let (entry, state) = (Entry::new(Timestamp(1_700_000_000_000), requests.into()), Arc::<MemState>::default());
+    let store = AnyState::new(state.clone());
+    let outcome = store.read(|view| ticketrail_core::apply(view, LogPosition { term: 0, index: 0 }, &entry));
+    store.commit(&outcome.expect("an outcome").writes, &store.applied()).expect("a commit");
+    state
+}
+
 /// A node that does not lead.
 pub(super) struct Follower {
     pub(super) handle: Handle,
@@ -129,13 +132,7 @@ impl Follower {
         let state = Arc::new(Behind { live: AnyState::new(leader.state.clone()), held: Mutex::default() });
         let cut_off = watch::Sender::new(false);
         let (tell, lead) = watch::channel(None);
-        let shared = shared(
-            net,
-            config,
-            (stands, lead, cut_off.subscribe()),
-            state.clone(),
-            leader.handle.first().hints.repeated.clone(),
-        );
+        let shared = shared(net, config, (stands, lead, cut_off.subscribe()), state.clone());
         let (stop, stopping) = watch::channel(false);
         let mut tasks = JoinSet::new();
         for task in crate::replica::spawn_tasks(&shared, tell, &stopping) {
@@ -207,7 +204,6 @@ fn shared(
         watch::Receiver<bool>,
     ),
     state: Arc<Behind>,
-    repeated: Arc<RepeatedLeases>,
 ) -> Arc<Shared> {
     let state: Arc<dyn AppliedState> = state;
     let (broken, hints, in_flight) = (Arc::default(), Arc::default(), Arc::default());
@@ -222,13 +218,8 @@ fn shared(
         config.clock.clone(),
         watch::channel(None).1,
     ));
-    let releases = Arc::new(LeaseReleases::new(
-        state.clone(),
-        queue.clone(),
-        Arc::clone(&in_flight),
-        repeated,
-        Arc::clone(&broken),
-    ));
+    let releases =
+        Arc::new(LeaseReleases::new(state.clone(), queue.clone(), Arc::clone(&in_flight), Arc::clone(&broken)));
     let member = |node: u64| Member {
         name: format!("kitchen-{node}"),
         peer_address: address(node),

@@ -152,27 +152,6 @@ async fn a_large_message_among_small_ones_is_left_to_others_and_the_receive_goes
 }
 
 #[tokio::test(start_paused = true)]
-async fn before_format_12_a_receive_with_small_room_waits_at_its_follower() {
-    let (_net, leader, follower) = pair_in(11).await;
-    let room = TestRoom::with(SMALL_ANSWER_BYTES);
-    let leasing = start(&follower.handle, &room, ReceiveCall { wait: Duration::from_secs(10), ..lease(None) });
-    for has_large in [false, true] {
-        if has_large {
-            send_large(&leader).await;
-        }
-        pass_async(Duration::from_secs(2)).await;
-        assert_eq!(follower.shared.forwarding.polls(), 0);
-    }
-    assert_eq!(counts(start(&follower.handle, &TestRoom::with(usize::MAX), lease(None))).await, [(1, 0)]);
-    send_small(&leader).await;
-    assert_eq!(counts(leasing).await, [(1, 0)]);
-    send_small(&leader).await;
-    assert_no_room(take(&follower.handle, &room, 0)).await;
-    follower.stop().await;
-    leader.stop().await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_small_message_before_large_ones_is_delivered() {
     let (_net, leader, follower) = pair(simulated()).await;
     send_small(&leader).await;
@@ -246,29 +225,9 @@ async fn a_receive_with_an_id_is_refused_only_after_its_release() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn before_format_12_a_receive_with_an_id_that_meets_a_large_message_releases_it_at_once() {
+async fn a_step_that_does_not_fit_is_not_delivered() {
     for is_forwarded in [false, true] {
-        let (_net, leader, follower) = pair_in(11).await;
-        let handle = if is_forwarded { &follower.handle } else { &leader.handle };
-        send_small(&leader).await;
-        send_large(&leader).await;
-        let session = session(&follower).await;
-        let ids = [1, 2].map(|seq| Some(RequestId { session, seq, ..RequestId::default() }));
-        // Both see the first message.
-        let both = ids.map(|id| start(handle, &TestRoom::with(SMALL_ANSWER_BYTES), lease(id)));
-        let ended = timeout(Duration::from_secs(1), futures::future::try_join_all(both)).await.expect("no wait");
-        let refused = ended.expect("no panic").into_iter().filter_map(Result::err).map(|it| it.lacks_room);
-        assert_eq!((refused.collect(), leased(&leader)), (vec![true], 1));
-        assert_eq!(counts(start(handle, &TestRoom::with(usize::MAX), lease(None))).await, [(2, 0)]);
-        follower.stop().await;
-        leader.stop().await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn before_format_12_a_leased_step_is_delivered_beyond_the_room() {
-    for (format, is_forwarded) in [(11, false), (11, true), (12, false)] {
-        let (_net, leader, follower) = pair_in(format).await;
+        let (_net, leader, follower) = pair(simulated()).await;
         let (handle, namespace) =
             (if is_forwarded { &follower.handle } else { &leader.handle }, queue("orders").namespace);
         let steps = vec![SagaStep { name: "pay".into(), queue: "orders".into(), pivot: true, ..SagaStep::default() }];
@@ -293,7 +252,7 @@ async fn before_format_12_a_leased_step_is_delivered_beyond_the_room() {
         let both = [(); 2].map(|()| start(handle, &TestRoom::with(SMALL_ANSWER_BYTES), lease(None)));
         let ended = futures::future::try_join_all(both).await.expect("no panic");
         let got: Vec<_> = ended.into_iter().flatten().flat_map(|it| it.deliveries).map(|it| it.receive_count).collect();
-        assert_eq!(got, if format == 11 { vec![1, 1] } else { vec![1] });
+        assert_eq!(got, [1]);
         follower.stop().await;
         leader.stop().await;
     }
@@ -342,8 +301,8 @@ async fn a_receive_that_is_refused_for_a_large_message_can_be_retried_with_its_i
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_releases_a_late_grant_unless_its_client_has_got_it_elsewhere() {
-    for (format, is_repeated) in [(11, false), (12, true), (12, false), (11, true)] {
-        let (net, leader, follower) = pair_in(format).await;
+    for is_repeated in [true, false] {
+        let (net, leader, follower) = pair(simulated()).await;
         let id = Some(RequestId { session: session(&follower).await, seq: 1, ..RequestId::default() });
         send_small(&leader).await;
         net.hold_answers(&address(1), true);
@@ -358,10 +317,6 @@ async fn a_follower_releases_a_late_grant_unless_its_client_has_got_it_elsewhere
         }
         net.hold_answers(&address(1), false);
         pass_async(Duration::from_secs(2)).await;
-        if format == 11 {
-            assert_eq!(ready(&leader).await, 0);
-            pass_async(Duration::from_secs(30)).await;
-        }
         let again = counts(start(&leader.handle, &TestRoom::with(usize::MAX), lease(None))).await;
         assert_eq!(again, if is_repeated { vec![] } else { vec![(2, 0)] });
         follower.stop().await;
@@ -404,20 +359,6 @@ async fn a_receive_without_room_finds_and_releases_its_leases_after_a_crash_of_t
     assert_eq!((leasing.is_finished(), ready(&leader).await), (false, 1));
     *room.0.lock() = usize::MAX;
     assert_eq!(counts(leasing).await, [(2, 0)]);
-    follower.stop().await;
-    leader.stop().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_shutdown_releases_the_leases_that_wait_for_a_repeat() {
-    let (_net, leader, follower) = pair(simulated()).await;
-    send_small(&leader).await;
-    let got = follower.handle.receive(lease(None)).await.expect("a delivery");
-    follower.shared.releases.give_back_after(&got.deliveries[0].token, Duration::from_secs(300));
-    pass_async(Duration::from_secs(20)).await;
-    assert_eq!(leased(&leader), 1);
-    follower.drain();
-    until("a release", || leased(&leader) == 0).await;
     follower.stop().await;
     leader.stop().await;
 }
