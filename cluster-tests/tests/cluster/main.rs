@@ -23,6 +23,7 @@ mod python_participant;
 mod raft_groups;
 mod recovery;
 mod redrives;
+mod released_backups;
 mod released_sagas;
 mod releases;
 mod replays;
