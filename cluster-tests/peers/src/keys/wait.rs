@@ -22,8 +22,8 @@ use crate::{disk, turns};
 const JOB: Duration = Duration::from_millis(10);
 /// The key whose wait is measured.
 const SMALL: &str = "small";
-/// Behind the backlog, the p99 may be so many times that of an empty queue.
-const MOST_RATIO: f64 = 3.0;
+/// How many jobs a backlog of any length may add to the p99 of an empty queue: the one that is running, and the large key's turn.
+const MAX_JOBS_AHEAD: u32 = 2;
 /// The backlog in the plain queue. All of it is worked off before the one message behind it.
 const PLAIN_BACKLOG: u64 = 2_000;
 /// How long the worker may go on after the last send without the backlog falling below its size.
@@ -72,10 +72,11 @@ pub(super) async fn all(args: &Args) -> anyhow::Result<Vec<Goal>> {
         println!("| {name:<33} | {count:>8} | {p50:>8.2} | {p99:>8.2} | {longest:>10.2} |");
     }
     let (alone, behind) = (empty.1.ms(0.99), flooded.1.ms(0.99));
+    let max_added_ms = (JOB * MAX_JOBS_AHEAD).as_secs_f64() * 1_000.0;
     Ok(vec![Goal::must(
-        format!("p99 of the wait {}: at most {MOST_RATIO} times that in an empty queue", flooded.0),
-        format!("{:.2} times ({behind:.2} and {alone:.2} ms)", behind / alone),
-        behind / alone <= MOST_RATIO,
+        format!("p99 of the wait {}: at most {max_added_ms} ms ({MAX_JOBS_AHEAD} jobs) more than in an empty queue", flooded.0),
+        format!("{:.2} ms more ({behind:.2} and {alone:.2} ms)", behind - alone),
+        behind - alone <= max_added_ms,
     )])
 }
 
