@@ -36,8 +36,8 @@ async fn main() -> Outcome<()> {
     let client = Client::builder().address(address).connect()?.in_namespace(&namespace);
     let admin = client.admin();
     admin.set_retention(TOPIC, Some(Retention::new(Duration::from_secs(86_400), 1 << 40))).await?;
-    admin.create_queue_with(PLAIN, QueueConfig::default()).await?;
-    admin.create_queue_with(REPLAYED, QueueConfig::default().max_depth(0)).await?;
+    admin.create_queue(PLAIN, QueueConfig::default()).await?;
+    admin.create_queue(REPLAYED, QueueConfig::default().max_depth(0)).await?;
     let measured = measure(&client, events, &http).await;
     admin.delete_topic(TOPIC).await?;
     admin.delete_queue(REPLAYED).await?;
@@ -60,7 +60,7 @@ async fn measure(client: &Client, events: u64, http: &str) -> Outcome<()> {
     client.topic(TOPIC).replay(REPLAYED, EventPosition::Earliest).start().await?;
     let mut samples = every(Duration::from_millis(100));
     let copied = loop {
-        let topic = admin.topic_details(TOPIC).await?;
+        let topic = admin.topic(TOPIC).await?;
         let cursor = topic.cursor(REPLAYED).ok_or("expected a replay, but there is none")?;
         if cursor.ended_at.is_some() {
             break cursor.copied;
@@ -72,7 +72,7 @@ async fn measure(client: &Client, events: u64, http: &str) -> Outcome<()> {
     is_over.store(true, Ordering::Relaxed);
     let mut sends = plain.await??;
     let after = resident_mib(http).await?;
-    let depth = admin.describe_queue(REPLAYED).await?.stats;
+    let depth = admin.queue(REPLAYED).await?.stats;
     if (copied, depth.ready + depth.blocked) != (events, events) {
         return Err(format!("expected {events} copies, but {copied} were counted, and the queue has {depth:?}").into());
     }

@@ -119,7 +119,7 @@ async fn define(client: &Client) -> anyhow::Result<()> {
     let [charges, refunds] = QUEUES;
     let plain = QueueConfig::default;
     for (queue, settings) in [(charges, bound(0)), (refunds, bound(MAX_REFUNDS)), (DEAD, plain()), (JOURNAL, plain())] {
-        client.admin().create_queue_with(queue, settings).await.with_context(|| format!("create {queue}"))?;
+        client.admin().create_queue(queue, settings).await.with_context(|| format!("create {queue}"))?;
     }
     Ok(())
 }

@@ -244,7 +244,7 @@ pub fn queue_stats(addresses: &[String], queue: &str) -> anyhow::Result<QueueCou
 }
 
 fn stats(runtime: &Runtime, addresses: &[String], queue: &str) -> anyhow::Result<QueueCounters> {
-    runtime.block_on(async { Ok(client(addresses)?.admin().describe_queue(queue).await?.stats) })
+    runtime.block_on(async { Ok(client(addresses)?.admin().queue(queue).await?.stats) })
 }
 
 /// Sends and takes one message: a cluster that serves can do this.

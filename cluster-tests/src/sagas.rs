@@ -300,7 +300,7 @@ impl Load {
 async fn define(client: &Client, plan: &Plan) -> anyhow::Result<()> {
     // The queues of undos have no retry policy of their own.
     let settings = QueueConfig::default().backoff_cap(BACKOFF_CAP);
-    client.admin().set_namespace_with(client.namespace(), settings, true).await?;
+    client.admin().set_namespace(client.namespace(), settings, true).await?;
     for shape in &SHAPES {
         client.admin().put_saga_definition(shape.definition()).await?;
     }

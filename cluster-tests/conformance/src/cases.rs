@@ -116,7 +116,6 @@ pub(crate) const ALL: &[Case] = &[
     case("hint-to-other-cluster", hints::to_other_cluster),
     case("hint-refused", hints::refused),
     case("hint-followed", hints::followed),
-    case("hint-without-id", hints::without_id),
     case("hints-turned-off", hints::turned_off),
     case("hints-not-given", hints::none_given),
     case("verdicts", verdicts::all),

@@ -81,7 +81,7 @@ pub(crate) enum Hints {
     /// This one, on every reply.
     Fixed {
         address: String,
-        cluster_id: Option<String>,
+        cluster_id: String,
     },
 }
 
@@ -440,9 +440,7 @@ impl Shared {
                 (self.fronts.get(leader.to_str()?).context("expected one of the nodes as leader")?.parse()?, id)
             }
             (Hints::Fronts, None) | (Hints::None, _) => return Ok(()),
-            (Hints::Fixed { address, cluster_id }, _) => {
-                (address.parse()?, cluster_id.as_deref().map(str::parse).transpose()?)
-            }
+            (Hints::Fixed { address, cluster_id }, _) => (address.parse()?, Some(cluster_id.parse()?)),
         };
         headers.insert(metadata::LEADER, leader);
         if let Some(id) = id {

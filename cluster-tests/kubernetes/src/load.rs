@@ -122,7 +122,7 @@ impl Load {
     async fn empty(&self, client: &Client, queue: &str) -> anyhow::Result<()> {
         let emptied = poll_async(2 * DEADLINE, async || {
             self.take(&client.queue(queue)).await?;
-            Ok((client.admin().describe_queue(queue).await?.stats.depth() == 0).then_some(()))
+            Ok((client.admin().queue(queue).await?.stats.depth() == 0).then_some(()))
         });
         emptied.await.with_context(|| format!("empty the queue {queue}"))
     }

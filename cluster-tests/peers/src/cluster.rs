@@ -48,7 +48,7 @@ impl Cluster {
         let mut cluster = Self::plain(name, &args.rail, args).await?;
         cluster.rail.keys = Some(Keys::new(keys));
         let keyed = QueueConfig::default().key_by(format!("header:{KEY_HEADER}"));
-        cluster.client.admin().update_queue_with(QUEUE, keyed).await?;
+        cluster.client.admin().update_queue(QUEUE, keyed).await?;
         Ok(cluster)
     }
 
@@ -118,7 +118,7 @@ impl Cluster {
     }
 
     async fn counters(&self) -> anyhow::Result<QueueCounters> {
-        Ok(self.client.admin().describe_queue(QUEUE).await?.stats)
+        Ok(self.client.admin().queue(QUEUE).await?.stats)
     }
 
     /// Waits for the end of flushes and compactions. They would count against the next side.

@@ -58,7 +58,7 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     let clients = connected((0..CLIENTS).map(|number| rail.connect(number))).await?;
     let (operator, ledger) = (rail.connect(0).await?, Arc::new(Ledger::of(orders)));
     let settings = provider::limit(&operator, limit).await?.max_depth(orders);
-    operator.admin().update_queue_with(QUEUE, settings).await?;
+    operator.admin().update_queue(QUEUE, settings).await?;
 
     let (stop, stopped) = oneshot::channel();
     let charging = tokio::spawn(provider::work(operator.queue(QUEUE), limit, Arc::clone(&ledger), stopped));
@@ -69,12 +69,12 @@ pub(crate) async fn run(args: &Args) -> anyhow::Result<()> {
     let took = began.elapsed();
     let _ = stop.send(());
     let charges = charging.await??;
-    let waiting = operator.admin().describe_queue(QUEUE).await?.stats.ready;
+    let waiting = operator.admin().queue(QUEUE).await?.stats.ready;
 
     eprintln!("the sale is over; {waiting} orders wait, and are now taken without a limit");
     let draining = Instant::now();
     let memory_mib = drain(&mut rail, &operator, &ledger).await?.max(watched.memory_mib);
-    let stats = operator.admin().describe_queue(QUEUE).await?.stats;
+    let stats = operator.admin().queue(QUEUE).await?.stats;
     let (tally, busiest) = (ledger.tally(), provider::busiest_second(&charges));
     println!(
         "{orders} orders of {} bytes in {took:.1?}, and {} sent twice. Confirmed after {:.1} ms at p50 and {:.0} ms at p99.",
@@ -171,7 +171,7 @@ async fn find(args: &Args, rail: &Rail, order: u32) -> anyhow::Result<Duration> 
 /// Takes all that is left of the backlog. Returns the most memory that a node had meanwhile.
 async fn drain(rail: &mut Rail, operator: &Client, ledger: &Arc<Ledger>) -> anyhow::Result<f64> {
     let unlimited = QueueConfig::default().dependencies(Vec::new());
-    operator.admin().update_queue_with(QUEUE, unlimited).await?;
+    operator.admin().update_queue(QUEUE, unlimited).await?;
     let mut workers = tokio::task::JoinSet::new();
     for client in connected((0..CLIENTS).map(|number| rail.connect(number))).await? {
         workers.spawn(provider::take_all(client.queue(QUEUE), Arc::clone(ledger)));
@@ -181,7 +181,7 @@ async fn drain(rail: &mut Rail, operator: &Client, ledger: &Arc<Ledger>) -> anyh
         due(Some(Instant::now() + LOOK_EVERY)).await;
         memory_mib = memory_mib.max(Usage::of(rail.nodes())?.memory_mib);
         workers.try_join_next().transpose()?.transpose()?;
-        let stats = operator.admin().describe_queue(QUEUE).await?.stats;
+        let stats = operator.admin().queue(QUEUE).await?.stats;
         if stats.ready + stats.leased + stats.delayed == 0 {
             return Ok(memory_mib);
         }

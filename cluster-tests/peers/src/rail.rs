@@ -116,7 +116,7 @@ impl Broker for Rail {
 async fn make_queue(addresses: &[String]) -> anyhow::Result<()> {
     let quick = |addresses: &[String]| Client::builder().addresses(addresses).timeout(QUICK).connect();
     let unbounded = QueueConfig::default().max_depth(0).max_bytes(0);
-    match quick(addresses)?.admin().create_queue_with(QUEUE, unbounded).await {
+    match quick(addresses)?.admin().create_queue(QUEUE, unbounded).await {
         Ok(_) => {}
         Err(error) if error.reason() == Some(&Reason::QueueExists) => {}
         Err(error) => return Err(error.into()),

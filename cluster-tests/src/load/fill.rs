@@ -17,7 +17,7 @@ const BATCH: u64 = 200;
 pub(super) async fn fill(clients: Vec<Client>, queue: String, messages: u64, bytes: usize) -> anyhow::Result<()> {
     let settings = QueueConfig::default().max_depth(0);
     if let Some(client) = clients.first() {
-        client.admin().create_queue_with(&queue, settings).await?;
+        client.admin().create_queue(&queue, settings).await?;
     }
     let next = Arc::new(AtomicU64::new(0));
     let senders = clients.into_iter().cycle().take(SENDERS).map(|client| {

@@ -10,7 +10,6 @@ use ticketrail_client::Client;
 use ticketrail_client::saga::{Definition, Migration, Phase, Saga, Step};
 use ticketrail_cluster_tests::paths::{installed, repository};
 use ticketrail_cluster_tests::server::Server;
-use ticketrail_poll::until_async;
 
 use crate::turns;
 
@@ -70,7 +69,6 @@ async fn a_worker_in_plain_python_keeps_the_contract() -> anyhow::Result<()> {
     sagas.start("o-1", &cup).await?;
     sagas.complete("o-1", "reserve").await?;
     client.admin().put_saga_definition(late(reserve.undo("stock.release"))).await?;
-    until_async("format 12", async || client.admin().has_format(12).await.expect("an answer")).await;
     client.admin().migrate_sagas(&Migration::new("late", 2), ["o-1"]).await?;
     sagas.cancel("o-1", "asked").await?;
     ensure!(ended(&sagas, "o-1").await? == Phase::Compensated);

@@ -68,7 +68,7 @@ fn a_slow_subscription_holds_up_nobody() -> anyhow::Result<()> {
     let (runtime, client) = load::connect(&cluster.addresses())?;
     // Nobody works on the third one, and its bound is passed at once.
     let bounded = QueueConfig::default().max_depth(10);
-    runtime.block_on(client.admin().create_queue_with("slow", bounded))?;
+    runtime.block_on(client.admin().create_queue("slow", bounded))?;
     runtime.block_on(subscribe(&client, &named(["mail", "audit", "slow"])))?;
     let done = Arc::new(AtomicU64::new(0));
     let publishers: Vec<_> =

@@ -101,8 +101,8 @@ async fn bring_traffic(address: &str) -> anyhow::Result<()> {
     client.dependency("gateway").put(DependencySettings::default()).await?;
     let settings =
         QueueConfig::default().max_depth(3).age_slo(Duration::from_secs(60)).dependencies(vec!["gateway".to_owned()]);
-    client.admin().create_queue_with("orders", settings).await?;
-    client.admin().create_queue_with("labels", QueueConfig::default().key_by("group")).await?;
+    client.admin().create_queue("orders", settings).await?;
+    client.admin().create_queue("labels", QueueConfig::default().key_by("group")).await?;
     let orders = client.queue("orders");
     for dish in ["soup", "bread"] {
         orders.send(NewMessage::new(dish).group("table-7")).await?;

@@ -88,8 +88,7 @@ async fn three_orders_are_delivered(scene: &Scene, start: impl Fn(&str) -> Comma
     run(&mut start("producer"))?;
     let admin = scene.client()?.admin();
     for queue in ["orders", "parcels"] {
-        let done =
-            poll_async(DEADLINE, async || Ok((admin.describe_queue(queue).await?.stats.acked == 3).then_some(())));
+        let done = poll_async(DEADLINE, async || Ok((admin.queue(queue).await?.stats.acked == 3).then_some(())));
         done.await.with_context(|| {
             let said = ["pack", "worker"].map(|name| fs::read_to_string(logs.join(name)).unwrap_or_default());
             format!("wait until three messages of {queue} are done; the workers said:\n{}", said.concat())

@@ -25,7 +25,7 @@ async fn the_sdk_for_python_works_unmodified() -> anyhow::Result<()> {
     run(Command::new(programs.join("python3")).arg(script).arg(scene.grpc()?))?;
 
     // Other clients see the same queues.
-    let orders = scene.client()?.admin().describe_queue("orders").await?.stats;
+    let orders = scene.client()?.admin().queue("orders").await?.stats;
     ensure!((orders.enqueued, orders.acked) == (1, 1), "expected one order, sent and done, but there are {orders:?}");
     Ok(())
 }
@@ -48,7 +48,7 @@ async fn events_of_the_sdk_for_python_reach_those_who_subscribe() -> anyhow::Res
 
     // Only a subscriber to events that are stored has a queue while it is away.
     until_ok("the queues of the others are gone", async || {
-        let queues: Vec<String> = admin.describe_queues().await?.into_iter().map(|queue| queue.name).collect();
+        let queues: Vec<String> = admin.queues().await?.into_iter().map(|queue| queue.name).collect();
         ensure!(queues == ["orders:client:ledger"], "expected one queue, but there are {queues:?}");
         Ok(())
     })

@@ -28,7 +28,7 @@ async fn clients_go_on_after_a_long_silence() -> anyhow::Result<()> {
     let mut clients = [("silence-python", of_python), ("silence-rust", of_rust)];
     for (channel, command) in &mut clients {
         let lease = Duration::from_secs(seconds + 60);
-        admin.create_queue_with(channel, QueueConfig::default().lease(lease)).await?;
+        admin.create_queue(channel, QueueConfig::default().lease(lease)).await?;
         command.arg(seconds.to_string()).arg(channel).arg(scene.grpc()?);
     }
     thread::scope(|scope| {

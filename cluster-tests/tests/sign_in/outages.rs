@@ -86,7 +86,7 @@ async fn a_consumer_and_singletons_outlast_an_expired_token() -> anyhow::Result<
     let standby = tokio::spawn(client.singleton("relay").acquire().into_future());
 
     until_async("both tokens have expired", async || scene.rail(&idle, "queue ls").is_err()).await;
-    client.admin().describe_queue("orders").await?;
+    client.admin().queue("orders").await?;
     client.queue("payments").send("one").await?;
     delivery.ack().await?;
     let ends = held.lease_ends();

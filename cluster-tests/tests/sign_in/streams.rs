@@ -79,10 +79,7 @@ async fn a_producer_and_a_worker_outlive_their_tokens_and_lose_nothing() -> anyh
     let admin = Client::builder().addresses([scene.address()]).token(FIXED).connect()?.admin();
     until_async("all is done", async || {
         renew().expect("a token");
-        admin
-            .describe_queue("orders")
-            .await
-            .is_ok_and(|queue| (queue.stats.enqueued, queue.stats.acked) == (sent, sent))
+        admin.queue("orders").await.is_ok_and(|queue| (queue.stats.enqueued, queue.stats.acked) == (sent, sent))
     })
     .await;
     ensure!(worker.0.try_wait()?.is_none(), "expected the worker to go on");

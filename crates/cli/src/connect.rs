@@ -11,7 +11,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{ArgAction, ArgMatches, Args};
 use ticketrail_client::command_line::option;
-use ticketrail_client::{Admin, Client, ClientBuilder, Error, Fence, ListQueues, QueueDetails, RetryPolicy};
+use ticketrail_client::{Admin, Client, ClientBuilder, Error, Fence, ListQueues, QueueInfo, RetryPolicy};
 use ticketrail_input::pem::{self, Content};
 use ticketrail_input::{Mistake, limits, read_file, secret_file_name, text};
 
@@ -256,8 +256,8 @@ pub struct Scope {
 
 impl Scope {
     /// Lists the queues.
-    pub async fn queues(self, admin: &Admin) -> Result<Vec<QueueDetails>, Error> {
-        self.list(admin).without_workers().all_details().await
+    pub async fn queues(self, admin: &Admin) -> Result<Vec<QueueInfo>, Error> {
+        self.list(admin).without_workers().all_pages().await
     }
 
     /// The request for the queues.
@@ -308,8 +308,10 @@ impl Connection {
             return Ok(builder.token_from_provider(signed_in));
         }
         Ok(match self.credentials()?.token {
-            Some(token) if replaceable(&token, &self.token_file).is_none() => builder.token(token),
-            Some(token) => builder.token_from(renewed(token, &self.token_file, read_token)),
+            Some(token) => match replaceable(&token, &self.token_file) {
+                Some(path) => builder.token_file_read_by(path.to_owned(), renewed(token, &self.token_file, read_token)),
+                None => builder.token(token),
+            },
             None => builder,
         })
     }

@@ -4,7 +4,6 @@
 //! - [`msg`], [`work`]: `rail msg` and `rail work`;
 //! - [`exit`]: exit codes, and errors that say what to do next; [`output`] and [`view`]: printing; [`parse`], [`connect`], [`input`]:
 //!   parsing and reading; [`login`]: the tokens of `rail login`;
-//! - [`old_names`]: deprecated flags and keys;
 //! - [`process_group`]: the commands that `rail` starts for its user.
 
 pub mod clock;
@@ -14,7 +13,6 @@ pub mod fence_home;
 pub mod input;
 pub mod login;
 pub mod msg;
-pub mod old_names;
 pub mod output;
 pub mod parse;
 pub mod process_group;

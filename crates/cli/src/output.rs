@@ -7,7 +7,6 @@ use clap::ValueEnum;
 use serde::Serialize;
 use ticketrail_client::command_line::is_control;
 
-use crate::old_names::{Renamed, WithOldKeys};
 
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
@@ -25,16 +24,12 @@ pub enum Format {
 pub trait Row: Serialize {
     /// The headings of the columns.
     const COLUMNS: &'static [&'static str];
-    /// The deprecated keys that its JSON has beside the new ones.
-    const OLD_KEYS: Renamed = &[];
     /// The cells of the row, one for each column.
     fn cells(&self) -> Vec<String>;
 }
 
 /// One object with all its fields.
 pub trait Card: Serialize {
-    /// The deprecated keys that its JSON has beside the new ones.
-    const OLD_KEYS: Renamed = &[];
     /// The names and values, in the order in which they are printed.
     fn fields(&self) -> Vec<(&'static str, String)>;
 }
@@ -107,11 +102,10 @@ pub fn card<C: Card>(format: Format, card: &C) -> io::Result<()> {
 
 /// The text of a whole list.
 pub fn list_text<R: Row>(format: Format, rows: &[R]) -> io::Result<String> {
-    let documents = rows.iter().map(|row| WithOldKeys(row, R::OLD_KEYS));
     Ok(match format {
         Format::Table => table(R::COLUMNS.iter().map(|head| (*head).to_owned()), rows.iter().map(Row::cells)),
-        Format::Json => json(format, &documents.collect::<Vec<_>>())?,
-        Format::Jsonl => documents.map(|row| json(format, &row)).collect::<io::Result<_>>()?,
+        Format::Json => json(format, &rows)?,
+        Format::Jsonl => rows.iter().map(|row| json(format, row)).collect::<io::Result<_>>()?,
     })
 }
 
@@ -122,7 +116,7 @@ fn card_text<C: Card>(format: Format, card: &C) -> io::Result<String> {
             let width = fields.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
             fields.iter().map(|(name, value)| format!("{name:width$}  {}\n", one_line(value))).collect()
         }
-        Format::Json | Format::Jsonl => json(format, &WithOldKeys(card, C::OLD_KEYS))?,
+        Format::Json | Format::Jsonl => json(format, card)?,
     })
 }
 

@@ -288,7 +288,7 @@ async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
 /// Names the queues that are paused, or do not exist.
 async fn say_why_nothing_comes(client: &Client, queues: &[String]) {
     let admin = client.admin();
-    let looked = futures::future::join_all(queues.iter().map(|queue| admin.describe_queue(queue))).await;
+    let looked = futures::future::join_all(queues.iter().map(|queue| admin.queue(queue))).await;
     for (queue, looked) in queues.iter().zip(looked) {
         // Where no server answers, the worker says so by itself.
         match looked {

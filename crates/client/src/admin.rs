@@ -1,14 +1,16 @@
 //! For operators: queues, and the status of a node.
 
+use std::future::IntoFuture;
 use std::time::{Duration, SystemTime};
 
 use ticketrail_proto::methods::admin_service;
 use ticketrail_proto::v1;
 
 use crate::call::Attempt;
+use crate::queue::Calling;
 use crate::settings::QueueConfig;
 use crate::validate::Validate;
-use crate::{Client, Error, QueueDetails, QueueDetailsPage, wire};
+use crate::{Client, Error, QueueInfo, QueuePage, wire};
 
 /// The operations for operators.
 ///
@@ -16,8 +18,8 @@ use crate::{Client, Error, QueueDetails, QueueDetailsPage, wire};
 /// # use ticketrail_client::{Client, QueueConfig};
 /// # async fn example(client: Client) -> Result<(), ticketrail_client::Error> {
 /// let settings = QueueConfig::default().max_depth(2_400).max_attempts(3);
-/// client.admin().create_queue_with("payments", settings).await?;
-/// for queue in client.admin().describe_queues().await? {
+/// client.admin().create_queue("payments", settings).await?;
+/// for queue in client.admin().queues().await? {
 ///     println!("{}: {} ready", queue.name, queue.stats.ready);
 /// }
 /// # Ok(())
@@ -59,8 +61,7 @@ impl Admin {
     ///
     /// # Errors
     /// [`Reason::QueueExists`](crate::Reason::QueueExists) if the queue exists.
-    pub async fn create_queue_with(&self, queue: &str, settings: QueueConfig) -> Result<u64, Error> {
-        settings.check_format(&self.client).await?;
+    pub async fn create_queue(&self, queue: &str, settings: QueueConfig) -> Result<u64, Error> {
         let settings = settings.into_wire();
         change!(
             self,
@@ -75,8 +76,7 @@ impl Admin {
     ///
     /// # Errors
     /// [`Reason::QueueNotFound`](crate::Reason::QueueNotFound); otherwise as for every change.
-    pub async fn update_queue_with(&self, queue: &str, settings: QueueConfig) -> Result<(), Error> {
-        settings.check_format(&self.client).await?;
+    pub async fn update_queue(&self, queue: &str, settings: QueueConfig) -> Result<(), Error> {
         let settings = settings.into_wire();
         change!(
             self,
@@ -90,7 +90,7 @@ impl Admin {
     /// Deletes a queue and all its messages, and returns how many there were. Leases on them are void.
     ///
     /// # Errors
-    /// As for [`Admin::update_queue_with`].
+    /// As for [`Admin::update_queue`].
     pub async fn delete_queue(&self, queue: &str) -> Result<u64, Error> {
         change!(self, queue, DeleteQueueRequest {}, DELETE_QUEUE, |answer: v1::DeleteQueueResponse| answer.messages)
     }
@@ -98,7 +98,7 @@ impl Admin {
     /// Deletes all messages that are not leased, and returns how many there were.
     ///
     /// # Errors
-    /// As for [`Admin::update_queue_with`].
+    /// As for [`Admin::update_queue`].
     pub async fn purge_queue(&self, queue: &str) -> Result<u64, Error> {
         change!(self, queue, PurgeQueueRequest {}, PURGE_QUEUE, |answer: v1::PurgeQueueResponse| answer.messages)
     }
@@ -106,7 +106,7 @@ impl Admin {
     /// Stops delivery. Producers can still enqueue.
     ///
     /// # Errors
-    /// As for [`Admin::update_queue_with`].
+    /// As for [`Admin::update_queue`].
     pub async fn pause_queue(&self, queue: &str, pause: Pause) -> Result<(), Error> {
         let pause = v1::Pause { reason: pause.reason, author: pause.author, until: pause.until.map(Into::into) };
         change!(self, queue, PauseQueueRequest { pause: Some(pause.clone()) }, PAUSE_QUEUE, |_| ())
@@ -115,7 +115,7 @@ impl Admin {
     /// Resumes delivery.
     ///
     /// # Errors
-    /// As for [`Admin::update_queue_with`].
+    /// As for [`Admin::update_queue`].
     pub async fn resume_queue(&self, queue: &str) -> Result<(), Error> {
         change!(self, queue, ResumeQueueRequest {}, RESUME_QUEUE, |_| ())
     }
@@ -123,7 +123,7 @@ impl Admin {
     /// Refuses enqueues. Delivery goes on.
     ///
     /// # Errors
-    /// As for [`Admin::update_queue_with`].
+    /// As for [`Admin::update_queue`].
     pub async fn close_queue(&self, queue: &str) -> Result<(), Error> {
         change!(self, queue, CloseQueueRequest {}, CLOSE_QUEUE, |_| ())
     }
@@ -131,7 +131,7 @@ impl Admin {
     /// Accepts enqueues again.
     ///
     /// # Errors
-    /// As for [`Admin::update_queue_with`].
+    /// As for [`Admin::update_queue`].
     pub async fn reopen_queue(&self, queue: &str) -> Result<(), Error> {
         change!(self, queue, ReopenQueueRequest {}, REOPEN_QUEUE, |_| ())
     }
@@ -140,7 +140,7 @@ impl Admin {
     ///
     /// # Errors
     /// [`Reason::QueueNotFound`](crate::Reason::QueueNotFound); otherwise as for every read.
-    pub async fn describe_queue(&self, queue: &str) -> Result<QueueDetails, Error> {
+    pub async fn queue(&self, queue: &str) -> Result<QueueInfo, Error> {
         self.get_queue(queue, false).await
     }
 
@@ -148,7 +148,7 @@ impl Admin {
     ///
     /// ```no_run
     /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
-    /// let queue = client.admin().queue_details("payments").await?;
+    /// let queue = client.admin().queue_with_workers("payments").await?;
     /// for worker in queue.workers.into_iter().flat_map(|known| known.workers) {
     ///     println!("{} has {} leases", worker.name, worker.leases);
     /// }
@@ -157,12 +157,12 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// As for [`Admin::describe_queue`].
-    pub async fn queue_details(&self, queue: &str) -> Result<QueueDetails, Error> {
+    /// As for [`Admin::queue`].
+    pub async fn queue_with_workers(&self, queue: &str) -> Result<QueueInfo, Error> {
         self.get_queue(queue, true).await
     }
 
-    async fn get_queue(&self, queue: &str, with_workers: bool) -> Result<QueueDetails, Error> {
+    async fn get_queue(&self, queue: &str, with_workers: bool) -> Result<QueueInfo, Error> {
         let make = || v1::GetQueueRequest {
             namespace: self.client.namespace().to_owned(),
             queue: queue.to_owned(),
@@ -170,7 +170,7 @@ impl Admin {
             with_workers,
         };
         match self.client.reading().read(make, admin_service::GET_QUEUE).await?.queue {
-            Some(info) => Ok(QueueDetails::from_wire(info)),
+            Some(info) => Ok(QueueInfo::from_wire(info)),
             None => Err(Error::Protocol { expected: "a queue", found: "none".to_owned() }),
         }
     }
@@ -179,8 +179,8 @@ impl Admin {
     ///
     /// # Errors
     /// As for every read.
-    pub async fn describe_queues(&self) -> Result<Vec<QueueDetails>, Error> {
-        self.list_queues().without_workers().all_details().await
+    pub async fn queues(&self) -> Result<Vec<QueueInfo>, Error> {
+        self.list_queues().without_workers().all_pages().await
     }
 
     /// Lists queues page by page, for programs that must not hold all of them at once. By default, it shows the first 100 of
@@ -188,7 +188,7 @@ impl Admin {
     ///
     /// ```no_run
     /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
-    /// let page = client.admin().list_queues().page_size(20).details().await?;
+    /// let page = client.admin().list_queues().page_size(20).await?;
     /// println!("{} queues; more: {}", page.queues.len(), page.next.is_some());
     /// # Ok(())
     /// # }
@@ -210,7 +210,7 @@ impl Admin {
     }
 }
 
-/// A request for a page of queues. [`ListQueues::details`] sends it.
+/// A request for a page of queues; await it. The page also says of each queue whether it has a worker.
 #[derive(Debug, Clone)]
 #[must_use = "nothing is asked until it is awaited"]
 pub struct ListQueues {
@@ -232,7 +232,7 @@ impl ListQueues {
         self
     }
 
-    /// Continues after a previous page: its [`QueueDetailsPage::next`].
+    /// Continues after a previous page: its [`QueuePage::next`].
     pub fn after(mut self, token: impl Into<String>) -> Self {
         self.request.page_token = token.into();
         self
@@ -244,36 +244,41 @@ impl ListQueues {
         self
     }
 
-    /// Does not ask the leader for the workers, so [`QueueDetails::workers`] is `None`.
+    /// Does not ask the leader for the workers, so [`QueueInfo::workers`] is `None`.
     pub fn without_workers(mut self) -> Self {
         self.request.with_workers = false;
         self
     }
 
-    /// Reads one page, and says of each queue whether it has a worker.
-    ///
-    /// # Errors
-    /// As for every read.
-    pub async fn details(self) -> Result<QueueDetailsPage, Error> {
+    async fn page(&self) -> Result<QueuePage, Error> {
         let page = self.client.reading().read(|| self.request.clone(), admin_service::LIST_QUEUES).await?;
-        let queues = page.queues.into_iter().map(QueueDetails::from_wire).collect();
-        Ok(QueueDetailsPage { queues, next: wire::maybe_text(page.next_page_token) })
+        let queues = page.queues.into_iter().map(QueueInfo::from_wire).collect();
+        Ok(QueuePage { queues, next: wire::maybe_text(page.next_page_token) })
     }
 
-    /// The same for all pages. Returns the queues by namespace and name.
+    /// Reads all pages. Returns the queues by namespace and name.
     ///
     /// # Errors
     /// As for every read.
-    pub async fn all_details(self) -> Result<Vec<QueueDetails>, Error> {
+    pub async fn all_pages(self) -> Result<Vec<QueueInfo>, Error> {
         let (mut queues, mut call) = (Vec::new(), self.page_size(1_000));
         loop {
-            let page = call.clone().details().await?;
+            let page = call.page().await?;
             queues.extend(page.queues);
             let Some(token) = page.next else { break };
             call = call.after(token);
         }
         queues.sort_by(|one, other| (&one.namespace, &one.name).cmp(&(&other.namespace, &other.name)));
         Ok(queues)
+    }
+}
+
+impl IntoFuture for ListQueues {
+    type Output = Result<QueuePage, Error>;
+    type IntoFuture = Calling<QueuePage>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move { self.page().await })
     }
 }
 

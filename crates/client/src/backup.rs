@@ -148,7 +148,7 @@ impl Backup {
         &self.info
     }
 
-    /// The position of each Raft group. Empty: the server is older than 0.3.0.
+    /// The position of each Raft group.
     pub fn raft_groups(&self) -> &[BackupRaftGroup] {
         &self.raft_groups
     }

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -69,8 +68,6 @@ pub(crate) struct Inner {
     policy: RetryPolicy,
     /// The task that renews the sessions. The first change starts it.
     renewer: Mutex<Option<JoinHandle<()>>>,
-    /// The highest format that the cluster has reported; 0: none yet.
-    known_format: AtomicU32,
 }
 
 /// What a change needs.
@@ -86,9 +83,9 @@ pub(crate) struct Changing<'a> {
 impl Inner {
     fn new(routes: Routes, policy: RetryPolicy) -> Self {
         let (addresses, routes, sessions) = (routes.listed(), Arc::new(routes), Sessions::default());
-        let (lanes, renewer, known_format) = (Lanes::beside(&routes), Mutex::new(None), AtomicU32::new(0));
+        let (lanes, renewer) = (Lanes::beside(&routes), Mutex::new(None));
         let (sharing, token) = (Sharing::new(), routes.route().channel.token);
-        Self { routes, lanes, sharing, is_for_worker: false, token, addresses, sessions, policy, renewer, known_format }
+        Self { routes, lanes, sharing, is_for_worker: false, token, addresses, sessions, policy, renewer }
     }
 
     pub(crate) fn routes(&self) -> &Arc<Routes> {
@@ -116,10 +113,6 @@ impl Inner {
     /// The same for a call that [waits for a late token](Attempts::awaiting).
     pub(crate) fn patient_attempts(&self, changes: bool, wait: Duration) -> Attempts {
         self.attempts(changes, wait).awaiting(self.token())
-    }
-
-    pub(crate) fn known_format(&self) -> &AtomicU32 {
-        &self.known_format
     }
 }
 
@@ -331,7 +324,7 @@ impl Client {
     /// the queue remembers the dedup id of a finished message, its metadata has `message_id`, and `first_state`: `acked`,
     /// `expired` or `dropped`.
     pub async fn get(&self, message: impl Into<MessageRef>) -> Result<Found, Error> {
-        Ok(self.get_details(message).await?.found)
+        crate::queue::get(self, message.into(), Duration::ZERO).await
     }
 
     /// Connects and opens a session now. Without this, the first change does it, and takes longer.
@@ -495,17 +488,22 @@ impl ClientBuilder {
         self
     }
 
-    /// Gets the token from `source`: at most once a second while the client is in use, and when the server has refused it.
-    ///
-    /// [`ClientBuilder::connect`] waits for the first token. After that, `source` runs on a thread of its own, one call at a time, so
-    /// it should have a timeout. While it runs or fails, the last token stays in use.
-    pub fn token_from(mut self, source: impl Fn() -> io::Result<String> + Send + Sync + 'static) -> Self {
-        self.security.token = Some(Token::new(Origin::Function, move |_| source()));
+    /// As [`ClientBuilder::token_file`], for `rail`, which decodes and checks the file itself.
+    #[doc(hidden)]
+    pub fn token_file_read_by(
+        mut self,
+        path: PathBuf,
+        read: impl Fn() -> io::Result<String> + Send + Sync + 'static,
+    ) -> Self {
+        self.security.token = Some(Token::new(Origin::File(path), move |_| read()));
         self
     }
 
-    /// As [`ClientBuilder::token_from`], for a function that caches the tokens of an identity provider. It is told when its token was
-    /// refused. If it returns that token again, the refusal stands at once, however new the token is.
+    /// Gets the token from `source`, which should cache it: at most once a second while the client is in use, and when the server has
+    /// refused it. `source` is told which token was refused. If it returns that token again, the refusal stands.
+    ///
+    /// [`ClientBuilder::connect`] waits for the first token. After that, `source` runs on a thread of its own, one call at a time, so
+    /// it should have a timeout. While it runs or fails, the last token stays in use.
     ///
     /// ```no_run
     /// # fn cached_token(unless: Option<&str>) -> std::io::Result<String> { Ok(String::new()) }

@@ -6,10 +6,11 @@ use std::time::SystemTime;
 use ticketrail_proto::methods::cluster_service;
 use ticketrail_proto::v1;
 
-use crate::{Admin, ClusterVersions, Error, wire};
+use crate::{Admin, Error, wire};
 
 /// The cluster, as the node that answered sees it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ClusterInfo {
     /// The cluster's id, in hexadecimal.
     pub cluster_id: String,
@@ -27,6 +28,12 @@ pub struct ClusterInfo {
     pub recovery: Option<ClusterRecovery>,
     /// The Raft id of each Raft group's leader, by the group's number. `None`: the answering node knows no leader.
     pub raft_group_leaders: BTreeMap<u32, Option<u64>>,
+    /// The numbers of the Raft groups that are [sealed](Admin::seal) for a switchover.
+    pub sealed_raft_groups: Vec<u32>,
+    /// The format of log entries that the cluster uses.
+    pub entry_format: u32,
+    /// The newest format that a member can read, if the cluster does not use it yet: see [`Admin::finalize_upgrade`].
+    pub pending_format: Option<u32>,
 }
 
 /// A recovery: the cluster was made from one disk of an earlier cluster that had lost its majority.
@@ -41,7 +48,8 @@ pub struct ClusterRecovery {
 }
 
 /// A member of a cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ClusterMember {
     /// Its Raft id. It belongs to the disk: a node with a new disk gets a new id.
     pub node_id: u64,
@@ -61,6 +69,10 @@ pub struct ClusterMember {
     pub applied_index: Option<u64>,
     /// Whether free space on its disk is below the low mark.
     pub disk_low: bool,
+    /// The version that it runs. `None`: unknown.
+    pub version: Option<String>,
+    /// Whether it cannot read the cluster's format, and so replicates nothing until it is upgraded.
+    pub outdated: bool,
 }
 
 impl ClusterInfo {
@@ -75,7 +87,11 @@ impl ClusterInfo {
             matched_index: member.matched_index,
             applied_index: member.applied_index,
             disk_low: member.disk_low,
+            outdated: !member.version.is_empty() && member.newest_entry_format < info.entry_format,
+            version: wire::maybe_text(member.version),
         };
+        let newest =
+            info.members.iter().map(|member| member.newest_entry_format).fold(info.newest_entry_format, u32::max);
         Self {
             cluster_id: info.cluster_id,
             leader_id: (info.leader_id != 0).then_some(info.leader_id),
@@ -88,6 +104,14 @@ impl ClusterInfo {
                 .iter()
                 .map(|group| (group.number, Some(group.leader_id).filter(|id| *id != 0)))
                 .collect(),
+            sealed_raft_groups: info
+                .raft_groups
+                .iter()
+                .filter(|group| group.sealed)
+                .map(|group| group.number)
+                .collect(),
+            entry_format: info.entry_format,
+            pending_format: (info.entry_format < newest).then_some(newest),
             recovery: info.recovery.map(|recovery| ClusterRecovery {
                 from_cluster_id: recovery.from_cluster_id,
                 node_id: recovery.node_id,
@@ -103,25 +127,12 @@ impl Admin {
     /// # Errors
     /// As for every read.
     pub async fn cluster(&self) -> Result<ClusterInfo, Error> {
-        self.cluster_with_versions().await.map(|(info, _)| info)
-    }
-
-    /// As [`Admin::cluster`], with the version of each member and the format of the cluster.
-    ///
-    /// # Errors
-    /// As for every read.
-    pub async fn cluster_with_versions(&self) -> Result<(ClusterInfo, ClusterVersions), Error> {
-        let first = self.cluster_seen().await?;
-        let mut versions = ClusterVersions::from_wire(&first);
-        if first.leader_id == 0 || first.leader_id == first.answered_by {
-            return Ok((ClusterInfo::from_wire(first), versions));
+        let mut info = self.cluster_seen().await?;
+        if info.leader_id != 0 && info.leader_id != info.answered_by {
+            // The first answer named the leader, so the next call goes there.
+            info = self.cluster_seen().await?;
         }
-        // The first answer named the leader, so the next call goes there. A leader of 0.1.0 reports no versions.
-        let leaders = self.cluster_seen().await?;
-        if leaders.entry_format != 0 {
-            versions = ClusterVersions::from_wire(&leaders);
-        }
-        Ok((ClusterInfo::from_wire(leaders), versions))
+        Ok(ClusterInfo::from_wire(info))
     }
 
     pub(crate) async fn cluster_seen(&self) -> Result<v1::GetClusterResponse, Error> {
@@ -182,5 +193,29 @@ impl Admin {
         let make = || v1::TransferLeaderRequest { node_id: node.unwrap_or(0) };
         let send = self.client().changing().explained(cluster_service::TRANSFER_LEADER);
         self.client().reading().read(make, send).await.map(|answer| answer.leader_id)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_old_member_is_outdated_only_once_the_upgrade_is_finalized() {
+        let member = |node_id, version: &str, newest_entry_format| v1::ClusterMember {
+            node_id,
+            version: version.to_owned(),
+            newest_entry_format,
+            ..v1::ClusterMember::default()
+        };
+        let seen = |entry_format| {
+            let members = vec![member(1, "0.5.0", 13), member(2, "0.4.0", 12), member(3, "", 0)];
+            let info = v1::GetClusterResponse { members, entry_format, newest_entry_format: 13, ..Default::default() };
+            let ClusterInfo { members, pending_format, .. } = ClusterInfo::from_wire(info);
+            let outdated: Vec<_> = members.iter().filter(|it| it.outdated).map(|it| it.node_id).collect();
+            (members.iter().filter(|it| it.version.is_some()).count(), pending_format, outdated)
+        };
+        assert_eq!(seen(12), (2, Some(13), vec![]));
+        assert_eq!(seen(13), (2, None, vec![2]));
     }
 }

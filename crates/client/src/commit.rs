@@ -197,11 +197,6 @@ impl Commit {
     ) -> Result<T, Error> {
         let client = self.client.clone();
         let parts = v1::CommitRequest { all_or_nothing: Some(all_or_nothing), ..self.into_parts()? };
-        for part in &parts.saga {
-            if let Some(v1::saga_part::Change::Start(start)) = &part.change {
-                crate::saga::check_start_format(&client, start).await?;
-            }
-        }
         let make = |attempt: Attempt| v1::CommitRequest { request_id: Some(attempt.id), ..parts.clone() };
         let read = |response: v1::CommitResponse| {
             let v1::CommitRequest { settle, cancel, reschedule, saga, publish, enqueue, .. } = &parts;

@@ -7,7 +7,6 @@ use ticketrail_proto::methods::dead_letter_service;
 use ticketrail_proto::v1;
 
 use crate::call::Attempt;
-use crate::format::KEY_OPERATIONS_FORMAT;
 use crate::message::DeadLetterReason;
 use crate::queue::Calling;
 use crate::{Client, Error, wire};
@@ -143,14 +142,6 @@ impl RedriveCall {
         self.request.filter.get_or_insert_default()
     }
 
-    /// An older node would drop the key, and take the dead letters of all keys.
-    async fn check_format(&self) -> Result<(), Error> {
-        if self.request.filter.as_ref().is_some_and(|filter| filter.key.is_some()) {
-            self.client.require_format(KEY_OPERATIONS_FORMAT, "a filter by key").await?;
-        }
-        Ok(())
-    }
-
     /// Only messages with this code, as [`DeadLetters::causes`] names it.
     pub fn code(mut self, code: impl Into<String>) -> Self {
         self.filter().code = code.into();
@@ -176,7 +167,7 @@ impl RedriveCall {
     }
 
     /// Only messages with this key, by the `key_by` that the queue they came from has now; the empty key is that of the messages
-    /// without a value. It needs format 12.
+    /// without a value.
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.filter().key = Some(key.into());
         self
@@ -247,7 +238,6 @@ impl RedriveCall {
     /// # Errors
     /// As for the redrive itself.
     pub async fn count(&self) -> Result<RedriveCount, Error> {
-        self.check_format().await?;
         let answer = self.client.reading().read(|| self.request.clone(), dead_letter_service::COUNT_REDRIVE).await?;
         Ok(RedriveCount {
             messages: answer.messages,
@@ -263,7 +253,6 @@ impl IntoFuture for RedriveCall {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            self.check_format().await?;
             let make =
                 |attempt: Attempt| v1::StartRedriveRequest { request_id: Some(attempt.id), ..self.request.clone() };
             let read = |answer: v1::StartRedriveResponse| Ok(Ok(answer.redrive));

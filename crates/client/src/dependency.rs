@@ -19,7 +19,7 @@ use crate::{Client, Error, wire};
 /// let limits = DependencySettings { max_leased: Some(50), rate: Some(20.0), ..Default::default() };
 /// client.dependency("payment-gateway").put(limits).await?;
 /// let bound = QueueConfig::default().dependencies(vec!["payment-gateway".into()]);
-/// client.admin().update_queue_with("payments", bound).await?;
+/// client.admin().update_queue("payments", bound).await?;
 /// # Ok(())
 /// # }
 /// ```

@@ -99,7 +99,7 @@ impl From<Refusal> for Error {
     }
 }
 
-/// The text for a call that an older server lacks.
+/// The text for a call that the server lacks.
 const UNKNOWN_CALL: &str = "expected a server that knows this call, but it does not; upgrade it";
 
 /// The text of the status that stands for this answer of a proxy.

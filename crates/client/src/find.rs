@@ -8,7 +8,7 @@ use ticketrail_proto::v1;
 
 use crate::queue::Calling;
 use crate::saga::SagaInfo;
-use crate::{Admin, Client, DeadLetter, Error, First, HeldBy, KeyHold, Listed, MessageState, wire};
+use crate::{Admin, Client, DeadLetter, Error, First, HeldBy, MessageState, wire};
 
 impl Admin {
     /// Finds all that the namespace knows under a text, such as an order number: sagas by id and search key; messages
@@ -56,25 +56,6 @@ impl FindCall {
         self.request.page_token = token.into();
         self
     }
-
-    /// Reads the page, with the key of each message and what holds it.
-    ///
-    /// # Errors
-    /// As for every read.
-    pub async fn details(self) -> Result<FindDetailsPage, Error> {
-        let page = self.client.reading().read(|| self.request.clone(), admin_service::FIND).await?;
-        let listed = |mut message: v1::FoundMessage| Listed {
-            key: message.key.take(),
-            key_hold: KeyHold::within(message.held_by.as_ref()),
-            info: FoundMessage::from_wire(message),
-        };
-        Ok(FindDetailsPage {
-            sagas: page.sagas.into_iter().map(SagaInfo::from_wire).collect(),
-            messages: page.messages.into_iter().map(listed).collect(),
-            finished: page.finished.into_iter().map(FinishedMessage::from_wire).collect(),
-            next: wire::maybe_text(page.next_page_token),
-        })
-    }
 }
 
 impl IntoFuture for FindCall {
@@ -83,14 +64,20 @@ impl IntoFuture for FindCall {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let FindDetailsPage { sagas, messages, finished, next } = self.details().await?;
-            Ok(Findings { sagas, messages: messages.into_iter().map(|message| message.info).collect(), finished, next })
+            let page = self.client.reading().read(|| self.request.clone(), admin_service::FIND).await?;
+            Ok(Findings {
+                sagas: page.sagas.into_iter().map(SagaInfo::from_wire).collect(),
+                messages: page.messages.into_iter().map(FoundMessage::from_wire).collect(),
+                finished: page.finished.into_iter().map(FinishedMessage::from_wire).collect(),
+                next: wire::maybe_text(page.next_page_token),
+            })
         })
     }
 }
 
 /// A page of what a search finds.
 #[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
 pub struct Findings {
     /// Sagas with this id or search key, without steps, events and payloads.
     pub sagas: Vec<SagaInfo>,
@@ -102,22 +89,9 @@ pub struct Findings {
     pub next: Option<String>,
 }
 
-/// A page of what a search finds, with the keys of the messages.
-#[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
-pub struct FindDetailsPage {
-    /// Sagas with this id or search key, without steps, events and payloads.
-    pub sagas: Vec<SagaInfo>,
-    /// Messages with this id, dedup id or group.
-    pub messages: Vec<Listed<FoundMessage>>,
-    /// Finished messages with this id or dedup id.
-    pub finished: Vec<FinishedMessage>,
-    /// The token of the next page, for [`FindCall::after`]. `None`: this is the last page.
-    pub next: Option<String>,
-}
-
 /// A message that was found, without its body. [`Client::get`] shows the rest.
 #[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
 pub struct FoundMessage {
     /// Its id.
     pub message_id: String,
@@ -137,6 +111,8 @@ pub struct FoundMessage {
     pub failures: u32,
     /// Its group; empty: none.
     pub group: String,
+    /// Its key, which is empty if the message has no value for the queue's `key_by`. `None`: it has no key.
+    pub key: Option<String>,
     /// Its dedup id; empty: none.
     pub dedup_id: String,
     /// Why it is a dead letter. `None`: it is not one.
@@ -157,6 +133,7 @@ impl FoundMessage {
             worker: message.worker,
             failures: message.failures,
             group: message.group,
+            key: message.key,
             dedup_id: message.dedup_id,
             dead_letter: message.dead_letter.map(DeadLetter::from_wire),
             held_by: message.held_by.map(HeldBy::from_wire),

@@ -52,9 +52,8 @@ impl Gap {
         }
     }
 
-    /// The gap of an answer. A node of 0.2.0 sends only `missed`.
-    pub(crate) fn from_wire(gap: Option<v1::Gap>, missed: u64) -> Option<Self> {
-        let gap = gap.unwrap_or(v1::Gap { min_events: missed, max_events: missed, ..Default::default() });
+    pub(crate) fn from_wire(gap: Option<v1::Gap>) -> Option<Self> {
+        let gap = gap?;
         let cause = match gap.cause() {
             v1::GapCause::Removed => GapCause::Removed,
             v1::GapCause::BeforeRetention => GapCause::BeforeRetention,
@@ -96,11 +95,5 @@ mod tests {
         assert_eq!(text(1, 1, GapCause::Removed), "1 event is no longer kept: removed by the retention");
         assert!(text(5, 9, GapCause::BeforeRetention).starts_with("5 to 9 events are not kept: published before"));
         assert!(text(0, 9, GapCause::Either).starts_with("up to 9 events are not kept"));
-    }
-
-    #[test]
-    fn the_count_of_an_older_node_is_a_gap() {
-        assert_eq!(Gap::from_wire(None, 0), None);
-        assert_eq!(Gap::from_wire(None, 7), Some(Gap { min_events: 7, max_events: 7, cause: GapCause::Either }));
     }
 }

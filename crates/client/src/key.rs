@@ -3,7 +3,6 @@
 mod list;
 pub(crate) mod rule;
 
-use std::ops::Deref;
 use std::time::SystemTime;
 
 use ticketrail_proto::v1;
@@ -58,12 +57,6 @@ impl KeyHold {
         };
         Self { key: hold.key, reason, more_at: wire::maybe_time(hold.more_at) }
     }
-
-    /// The hold of a message, if it is its key that holds it.
-    pub(crate) fn within(held_by: Option<&v1::HeldBy>) -> Option<Self> {
-        let Some(v1::held_by::Reason::Key(hold)) = &held_by?.reason else { return None };
-        Some(Self::from_wire(hold.clone()))
-    }
 }
 
 /// What holds a key.
@@ -103,25 +96,5 @@ impl KeyHoldReason {
             Self::Unavailable => "is reported unavailable by a worker",
             Self::Other => "is held",
         }
-    }
-}
-
-/// A message in a list, with its key. It dereferences to the message.
-#[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
-pub struct Listed<T> {
-    /// The message.
-    pub info: T,
-    /// Its key, which is empty if the message has no value for the queue's `key_by`. `None`: it has no key.
-    pub key: Option<String>,
-    /// What holds its key, if that is why no worker gets it. Its `held_by` is then [`Other`](crate::HeldBy::Other).
-    pub key_hold: Option<KeyHold>,
-}
-
-impl<T> Deref for Listed<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.info
     }
 }

@@ -60,33 +60,30 @@ mod consumer;
 mod dead_letter;
 mod departure;
 mod dependency;
-mod deprecated;
 mod dial;
 mod error;
 mod find;
-mod format;
 mod gap;
 pub mod hook;
 mod json;
 mod key;
 mod lanes;
 mod log;
+mod long_wait;
 mod message;
 mod method;
 mod namespace;
 mod outage;
 pub mod outbox;
 mod outcome;
-mod pace;
 mod position;
 mod producer;
 mod queue;
-mod queue_details;
+mod queue_info;
 mod queue_workers;
 mod receive;
 mod renewable;
 mod replay;
-mod report;
 mod retention;
 mod retry;
 mod routes;
@@ -122,27 +119,24 @@ pub use commit::{Commit, Committed, CommittedEach, Part, SettledPart};
 pub use consumer::{Consumer, ConsumerBuilder};
 pub use dead_letter::{Cause, DeadLetters, Redrive, RedriveCall, RedriveCount, RedriveState, Stayed};
 pub use dependency::{Breaker, BreakerState, DeliveryLimit, Dependency, DependencyInfo, DependencySettings, LimitKind};
-#[allow(deprecated, reason = "this is where they are offered")]
-pub use deprecated::{DeadReason, NamespaceInfo, Output, QueueInfo, QueuePage, QueueSettings, QueueStats, Target};
 pub use error::{Effect, Error, Reason, Refusal};
-pub use find::{FindCall, FindDetailsPage, Findings, FinishedMessage, FoundMessage};
+pub use find::{FindCall, Findings, FinishedMessage, FoundMessage};
 pub use gap::{Gap, GapCause};
-pub use key::{KeyHold, KeyHoldReason, KeyInfo, KeyPage, KeyRule, KeyStats, ListKeys, Listed};
+pub use key::{KeyHold, KeyHoldReason, KeyInfo, KeyPage, KeyRule, KeyStats, ListKeys};
 pub use log::{ArchiveReport, LogEntry, LogId, LogPage};
 pub use message::{
     DeadLetter, DeadLetterReason, FailureClass, FailureRecord, Found, HeldBy, LeaseRecord, Message, MessageInfo,
     MessageRetry, MessageState, NewMessage, Outcome,
 };
-pub use namespace::NamespaceDetails;
+pub use namespace::NamespaceInfo;
 pub use position::{Batch, Position};
 pub use producer::{Confirm, Producer, ProducerBuilder};
-pub use queue::{Peek, PeekDetailsPage, PeekPage, Queue};
-pub use queue_details::{QueueCounters, QueueDetails, QueueDetailsPage};
+pub use queue::{Peek, PeekPage, Queue};
+pub use queue_info::{QueueCounters, QueueInfo, QueuePage};
 pub use queue_workers::{QueueWorker, QueueWorkers};
 pub use receive::{Delivery, ReceiveCall, Received, Settling, TakeCall, Taken, TakenMessage};
 pub use replay::{KeptEvent, ReadEvents, ReplayCall, ReplayCount};
-pub use report::{MessageDetails, Report};
-pub use retention::{Cursor, CursorState, EventPosition, KeptEvents, Retention, TopicDetails};
+pub use retention::{Cursor, CursorState, EventPosition, KeptEvents, Retention};
 pub use retry::RetryPolicy;
 pub use schedule::{
     Overlap, PutSchedule, RunOutcome, Schedule, ScheduleInfo, SchedulePut, ScheduleRun, ScheduleTarget, ScheduledSaga,
@@ -159,7 +153,7 @@ pub use tonic::Code;
 pub use topic::{
     EventFilter, EventHeader, NewEvent, OnFull, Published, Subscription, TagCondition, Topic, TopicInfo, TopicStats,
 };
-pub use upgrade::{ClusterVersions, UpgradeFinalized};
+pub use upgrade::UpgradeFinalized;
 pub use validate::{Plan, Validate};
 pub use worker::{Output, Task, TaskContext, TaskError, Worked, Worker, WorkerState, stop_signal};
 

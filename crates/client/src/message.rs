@@ -8,7 +8,7 @@ use ticketrail_proto::v1;
 
 use crate::saga::SagaDelivery;
 use crate::topic::EventHeader;
-use crate::{DeliveryLimit, Error, Pause, wire};
+use crate::{DeliveryLimit, Error, KeyHold, Pause, wire};
 
 /// A message to send: a body with its options.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -143,7 +143,7 @@ impl NewMessage {
     }
 
     /// A delayed message takes its position in its group at once, and later messages of the group wait for it. By default it joins
-    /// its group when it becomes ready. A server of version 0.1.0 ignores this.
+    /// its group when it becomes ready.
     pub fn reserve_position(mut self) -> Self {
         self.wire.reserve_position = true;
         self
@@ -392,6 +392,7 @@ impl MessageState {
 
 /// A message with its state and history.
 #[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
 pub struct MessageInfo {
     /// The message. Its body is empty if the request left out the bodies.
     pub message: Message,
@@ -431,6 +432,12 @@ pub struct MessageInfo {
     /// Why no worker gets it now, although it waits for nothing of its own. `None`: nothing holds it. A peek leaves it
     /// out.
     pub held_by: Option<HeldBy>,
+    /// Its key, which is empty if the message has no value for the queue's `key_by`. `None`: it has no key.
+    pub key: Option<String>,
+    /// The last [progress](crate::TaskContext::report_progress) that its workers have reported; empty: none. A peek leaves it out.
+    pub progress: Bytes,
+    /// The stack trace of its last failure; empty: none. A peek leaves it out.
+    pub stack_trace: String,
 }
 
 /// Why no worker gets a message.
@@ -444,8 +451,9 @@ pub enum HeldBy {
     Earlier(String),
     /// A message of its group was dead-lettered. The group waits until that is gone, or is about to follow it.
     DeadLetter,
-    /// Its key holds it, as [`MessageDetails::key_hold`](crate::MessageDetails::key_hold) says; or a reason that this version does
-    /// not know.
+    /// Its key is paused, held, or at a limit.
+    Key(KeyHold),
+    /// A reason that this version does not know.
     Other,
 }
 
@@ -457,7 +465,8 @@ impl HeldBy {
             Some(Reason::Limit(limit)) => HeldBy::Limit(DeliveryLimit::from_wire(limit)),
             Some(Reason::Group(first)) if first.message_id.is_empty() => HeldBy::DeadLetter,
             Some(Reason::Group(first)) => HeldBy::Earlier(first.message_id),
-            Some(Reason::Key(_)) | None => HeldBy::Other,
+            Some(Reason::Key(hold)) => HeldBy::Key(KeyHold::from_wire(hold)),
+            None => HeldBy::Other,
         }
     }
 }
@@ -484,6 +493,9 @@ impl MessageInfo {
             saga: info.saga.map(SagaDelivery::from_wire),
             redrives: info.redrives,
             held_by: info.held_by.map(HeldBy::from_wire),
+            key: info.key,
+            progress: info.progress,
+            stack_trace: info.stack_trace,
         }
     }
 }

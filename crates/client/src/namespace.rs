@@ -12,7 +12,7 @@ use crate::{Admin, Error, Reason};
 /// A namespace: the defaults for queues that are created in it later.
 #[derive(Debug, Clone, Default, PartialEq)]
 #[non_exhaustive]
-pub struct NamespaceDetails {
+pub struct NamespaceInfo {
     /// Its name.
     pub name: String,
     /// The settings that differ from the built-in defaults. An absent setting has its built-in default.
@@ -23,7 +23,7 @@ pub struct NamespaceDetails {
     pub configured: bool,
 }
 
-impl NamespaceDetails {
+impl NamespaceInfo {
     fn from_wire(info: v1::NamespaceInfo) -> Self {
         Self {
             name: info.name,
@@ -42,20 +42,14 @@ impl Admin {
     /// # use ticketrail_client::{Client, QueueConfig};
     /// # async fn example(client: Client) -> Result<(), ticketrail_client::Error> {
     /// let defaults = QueueConfig::default().max_depth(10_000).owner("shop");
-    /// client.admin().set_namespace_with("shop", defaults, false).await?;
+    /// client.admin().set_namespace("shop", defaults, false).await?;
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
     /// As for every change: see [`Error`].
-    pub async fn set_namespace_with(
-        &self,
-        namespace: &str,
-        defaults: QueueConfig,
-        auto_create: bool,
-    ) -> Result<(), Error> {
-        defaults.check_format(self.client()).await?;
+    pub async fn set_namespace(&self, namespace: &str, defaults: QueueConfig, auto_create: bool) -> Result<(), Error> {
         let defaults = defaults.into_wire();
         let make = |attempt: Attempt| v1::SetNamespaceRequest {
             request_id: Some(attempt.id),
@@ -85,10 +79,10 @@ impl Admin {
     ///
     /// # Errors
     /// As for every read.
-    pub async fn describe_namespace(&self, namespace: &str) -> Result<NamespaceDetails, Error> {
+    pub async fn namespace(&self, namespace: &str) -> Result<NamespaceInfo, Error> {
         let make = || v1::GetNamespaceRequest { namespace: namespace.to_owned(), stale_ok: false };
         match self.client().reading().read(make, admin_service::GET_NAMESPACE).await?.namespace {
-            Some(info) => Ok(NamespaceDetails::from_wire(info)),
+            Some(info) => Ok(NamespaceInfo::from_wire(info)),
             None => Err(Error::Protocol { expected: "a namespace", found: "none".to_owned() }),
         }
     }
@@ -97,12 +91,12 @@ impl Admin {
     ///
     /// # Errors
     /// As for every read.
-    pub async fn describe_namespaces(&self) -> Result<Vec<NamespaceDetails>, Error> {
+    pub async fn namespaces(&self) -> Result<Vec<NamespaceInfo>, Error> {
         self.list_namespaces(v1::ListNamespacesRequest::default()).await
     }
 
     /// The names of the namespaces with anything that this client may view, and of those that its permissions name, sorted. It
-    /// needs no leader, and may be a moment behind. A server up to 0.3.0 names the namespaces with their own defaults instead.
+    /// needs no leader, and may be a moment behind.
     ///
     /// # Errors
     /// As for every read.
@@ -129,13 +123,13 @@ impl Admin {
         }
     }
 
-    async fn list_namespaces(&self, request: v1::ListNamespacesRequest) -> Result<Vec<NamespaceDetails>, Error> {
+    async fn list_namespaces(&self, request: v1::ListNamespacesRequest) -> Result<Vec<NamespaceInfo>, Error> {
         let mut namespaces = Vec::new();
         let mut page_token = String::new();
         loop {
             let make = || v1::ListNamespacesRequest { page_size: 1_000, page_token: page_token.clone(), ..request };
             let page = self.client().reading().read(make, admin_service::LIST_NAMESPACES).await?;
-            namespaces.extend(page.namespaces.into_iter().map(NamespaceDetails::from_wire));
+            namespaces.extend(page.namespaces.into_iter().map(NamespaceInfo::from_wire));
             if page.next_page_token.is_empty() {
                 return Ok(namespaces);
             }

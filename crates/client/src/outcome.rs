@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::pace::Pace;
+use crate::long_wait::LongWait;
 use crate::{Client, Error, Found, MessageRef, queue};
 
 impl Client {
@@ -27,11 +27,11 @@ impl Client {
     /// [`Reason::MessageNotFound`](crate::Reason::MessageNotFound) if the message ends without an ack, such as by a cancel;
     /// otherwise as for [`Client::get`].
     pub async fn wait_for_outcome(&self, message: impl Into<MessageRef>, timeout: Duration) -> Result<Found, Error> {
-        let (message, mut pace) = (message.into(), Pace::begin(timeout));
+        let (message, wait) = (message.into(), LongWait::begin(timeout));
         loop {
-            let found = queue::get(self, message.clone(), pace.hold()).await?.found;
+            let found = queue::get(self, message.clone(), wait.hold()).await?;
             let is_open = found.message().is_some_and(|info| info.message.dead_letter.is_none());
-            if !is_open || !pace.goes_on().await {
+            if !is_open || wait.is_over() {
                 return Ok(found);
             }
         }

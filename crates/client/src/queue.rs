@@ -8,12 +8,11 @@ use ticketrail_proto::methods::queue_service;
 use ticketrail_proto::v1;
 
 use crate::cancel::MessageRef;
-use crate::format::KEY_OPERATIONS_FORMAT;
 use crate::message::{MessageInfo, MessageState, NewMessage};
 use crate::receive::ReceiveCall;
-use crate::report::MessageDetails;
+use crate::report::Found;
 use crate::send::{self, SendCall, Sent};
-use crate::{Batch, Client, Consumer, Error, Listed, Producer, Worker};
+use crate::{Batch, Client, Consumer, Error, Producer, Worker};
 
 /// The future that a call becomes when it is awaited.
 pub(crate) type Calling<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
@@ -221,7 +220,7 @@ impl Peek {
     }
 
     /// Only messages with this key; the empty key is that of the messages without a value. A dead letter also matches by the key
-    /// that a redrive would give it. It needs format 12.
+    /// that a redrive would give it.
     pub fn key(mut self, key: impl Into<String>) -> Self {
         self.filter().key = Some(key.into());
         self
@@ -256,26 +255,6 @@ impl Peek {
         self.filter().min_failures = failures;
         self
     }
-
-    /// Reads the page, with the key of each message.
-    ///
-    /// # Errors
-    /// As for every read.
-    pub async fn details(self) -> Result<PeekDetailsPage, Error> {
-        if self.request.filter.as_ref().is_some_and(|filter| filter.key.is_some()) {
-            self.client.require_format(KEY_OPERATIONS_FORMAT, "a filter by key").await?;
-        }
-        let make = || self.request.clone();
-        let page = self.client.reading().read(make, queue_service::PEEK).await?;
-        // A peek does not say what holds a message.
-        let listed = |mut info: v1::MessageInfo| Listed {
-            key: info.key.take(),
-            key_hold: None,
-            info: MessageInfo::from_wire(info),
-        };
-        let messages = page.messages.into_iter().map(listed).collect();
-        Ok(PeekDetailsPage { messages, next: crate::wire::maybe_text(page.next_page_token) })
-    }
 }
 
 impl IntoFuture for Peek {
@@ -284,14 +263,16 @@ impl IntoFuture for Peek {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let page = self.details().await?;
-            Ok(PeekPage { messages: page.messages.into_iter().map(|message| message.info).collect(), next: page.next })
+            let page = self.client.reading().read(|| self.request.clone(), queue_service::PEEK).await?;
+            let messages = page.messages.into_iter().map(MessageInfo::from_wire).collect();
+            Ok(PeekPage { messages, next: crate::wire::maybe_text(page.next_page_token) })
         })
     }
 }
 
 /// A page of messages.
 #[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
 pub struct PeekPage {
     /// The messages.
     pub messages: Vec<MessageInfo>,
@@ -299,18 +280,8 @@ pub struct PeekPage {
     pub next: Option<String>,
 }
 
-/// A page of messages with their keys.
-#[derive(Debug, Clone, PartialEq)]
-#[non_exhaustive]
-pub struct PeekDetailsPage {
-    /// The messages.
-    pub messages: Vec<Listed<MessageInfo>>,
-    /// Where the next page starts. `None`: this is the last page.
-    pub next: Option<String>,
-}
-
 /// Reads a message or its outcome. The server may wait up to `wait` for the outcome.
-pub(crate) async fn get(client: &Client, message: MessageRef, wait: Duration) -> Result<MessageDetails, Error> {
+pub(crate) async fn get(client: &Client, message: MessageRef, wait: Duration) -> Result<Found, Error> {
     let make = |wait: Duration| {
         let namespace = client.namespace().to_owned();
         let wait = (!wait.is_zero()).then(|| crate::wire::to_duration(wait));
@@ -323,7 +294,7 @@ pub(crate) async fn get(client: &Client, message: MessageRef, wait: Duration) ->
     };
     let answer = client.reading().long_poll(wait, make, queue_service::GET).await?;
     let none = || Error::Protocol { expected: "a message or its outcome", found: "neither".to_owned() };
-    MessageDetails::from_wire(answer).ok_or_else(none)
+    Found::from_wire(answer).ok_or_else(none)
 }
 
 /// How long a receive waits by default.

@@ -358,20 +358,13 @@ impl Delivery {
         self.settle(settlement)
     }
 
-    /// Rejects the step of a saga, and vouches that none of its attempts had an effect: see [`Settlement::no_effect`]. Until the
-    /// cluster's upgrade is finalized, this is a plain rejection, which leaves earlier attempts in doubt.
+    /// Rejects the step of a saga, and vouches that none of its attempts had an effect: see [`Settlement::no_effect`].
     ///
     /// # Errors
     /// As for [`Delivery::ack`].
     pub fn no_effect(self, code: impl Into<String>, text: impl Into<String>) -> Settling {
-        let (code, text) = (code.into(), text.into());
-        // It has a request of its own: on a stream, its refusal would be that of other settlements too.
-        Settling(Way::Call(Box::pin(async move {
-            match settle::settle_one(&self.client, Settlement::no_effect(&self, &code, &text)).await {
-                Err(error) if error.reason() == Some(&crate::Reason::Upgrading) => self.reject(code, text).await,
-                settled => settled,
-            }
-        })))
+        let settlement = Settlement::no_effect(&self, code, text);
+        self.settle(settlement)
     }
 
     /// The work was not done, because a dependency is unavailable: see [`Settlement::unavailable`].

@@ -13,7 +13,7 @@ use crate::{Client, Error, EventPosition, Gap, Topic, wire};
 
 impl Topic {
     /// Prepares a replay of the kept events from `from` on, to a subscribed queue. The subscription stays live, so the copies are
-    /// in order among themselves only. [`Admin::topic_details`](crate::Admin::topic_details) shows the progress.
+    /// in order among themselves only. [`Admin::topic`](crate::Admin::topic) shows the progress.
     ///
     /// ```no_run
     /// # use ticketrail_client::EventPosition;
@@ -96,7 +96,7 @@ impl ReplayCall {
     pub async fn count(&self) -> Result<ReplayCount, Error> {
         let v1::CountReplayResponse { first_sequence, last_sequence, events, bytes, missed, origin: _, gap } =
             self.client.reading().read(|| self.request.clone(), topic_service::COUNT_REPLAY).await?;
-        let gap = Gap::from_wire(gap, missed);
+        let gap = Gap::from_wire(gap);
         Ok(ReplayCount { sequences: first_sequence..=last_sequence, events, bytes, missed, gap })
     }
 
@@ -167,14 +167,13 @@ impl ReadEvents {
         self
     }
 
-    /// The events that the pages so far have left out, because the topic does not keep them. `None`: there are none, or the cluster
-    /// is older than 0.3.0.
+    /// The events that the pages so far have left out, because the topic does not keep them. `None`: there are none.
     pub fn gap(&self) -> Option<Gap> {
         self.gap
     }
 
     /// The sequence number of the oldest event that the topic kept when the first page was read; if there was none, that of the next
-    /// event. `None`: no page was read yet, or the cluster is older than 0.3.0.
+    /// event. `None`: no page was read yet.
     pub fn first_kept_sequence(&self) -> Option<u64> {
         self.first_kept
     }
@@ -189,8 +188,8 @@ impl ReadEvents {
             return Ok(None);
         }
         let page = self.client.reading().read(|| self.request.clone(), topic_service::READ_EVENTS).await?;
-        self.gap = Gap::sum(self.gap, Gap::from_wire(page.gap, 0));
-        self.first_kept = self.first_kept.or((page.first_kept_sequence > 0).then_some(page.first_kept_sequence));
+        self.gap = Gap::sum(self.gap, Gap::from_wire(page.gap));
+        self.first_kept = self.first_kept.or(Some(page.first_kept_sequence));
         self.is_done = page.next_page_token.is_empty();
         self.request.page_token = page.next_page_token;
         Ok((!page.events.is_empty()).then(|| page.events.into_iter().map(KeptEvent::from_wire).collect()))

@@ -7,8 +7,7 @@ use ticketrail_proto::v1;
 use ticketrail_proto::v1::event_position::Position;
 
 use crate::call::Attempt;
-use crate::format::ORDERS_FORMAT;
-use crate::{Admin, Error, EventFilter, Gap, OnFull, Subscription, TopicInfo, wire};
+use crate::{Admin, Error, EventFilter, Gap, OnFull, wire};
 
 /// Which events a topic keeps. The oldest are removed once either limit is passed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,7 +76,7 @@ pub struct KeptEvents {
 }
 
 impl KeptEvents {
-    fn from_wire(kept: v1::KeptEvents) -> Self {
+    pub(crate) fn from_wire(kept: v1::KeptEvents) -> Self {
         let v1::KeptEvents { retention, first_sequence, events, bytes, oldest_at, missed, subscriptions_behind: _ } =
             kept;
         let v1::Retention { max_age, max_bytes } = retention.unwrap_or_default();
@@ -186,7 +185,7 @@ impl Cursor {
         }
     }
 
-    fn from_wire(queue: String, cursor: v1::Cursor) -> Self {
+    pub(crate) fn from_wire(queue: String, cursor: v1::Cursor) -> Self {
         let state = match cursor.state() {
             v1::CursorState::Moving => CursorState::Moving,
             v1::CursorState::QueueFull => CursorState::QueueFull,
@@ -209,29 +208,8 @@ impl Cursor {
             rate: cursor.rate,
             started_at: wire::some_time(cursor.started_at),
             ended_at: wire::maybe_time(cursor.ended_at),
-            gap: Gap::from_wire(cursor.gap, cursor.missed),
+            gap: Gap::from_wire(cursor.gap),
         }
-    }
-}
-
-/// A topic with its subscriptions, its kept events and its cursors.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct TopicDetails {
-    /// Its settings and counters.
-    pub info: TopicInfo,
-    /// Its subscriptions, in the order in which they were made.
-    pub subscriptions: Vec<Subscription>,
-    /// What it keeps. `None`: it has no retention.
-    pub kept: Option<KeptEvents>,
-    /// The cursors of the subscriptions that began in the past or had a replay.
-    pub cursors: Vec<Cursor>,
-}
-
-impl TopicDetails {
-    /// The cursor of a subscribed queue, if it has one.
-    pub fn cursor(&self, queue: &str) -> Option<&Cursor> {
-        self.cursors.iter().find(|cursor| cursor.queue == queue)
     }
 }
 
@@ -251,9 +229,8 @@ impl Admin {
     /// ```
     ///
     /// # Errors
-    /// As for every change: see [`Error`]. It is refused until the cluster's upgrade from 0.1.0 is finalized.
+    /// As for every change: see [`Error`].
     pub async fn set_retention(&self, topic: &str, retention: Option<Retention>) -> Result<bool, Error> {
-        self.client().require_format(ORDERS_FORMAT, "the retention of a topic").await?;
         let make = |attempt: Attempt| v1::CreateTopicRequest {
             request_id: Some(attempt.id),
             namespace: self.client().namespace().to_owned(),
@@ -267,7 +244,7 @@ impl Admin {
 
     /// As [`Admin::subscribe`], but a new subscription begins with the kept events from `from` on. It gets them and all later ones
     /// once and in order. For a subscription that exists, `from` does nothing. Events that the topic does not keep are counted
-    /// in the [`gap`](Cursor::gap) of its cursor: see [`Admin::topic_details`].
+    /// in the [`gap`](Cursor::gap) of its cursor: see [`Admin::topic`].
     ///
     /// # Errors
     /// [`Reason::Invalid`](crate::Reason::Invalid) if the topic has no retention, or the queue feeds a saga; otherwise as for
@@ -280,7 +257,6 @@ impl Admin {
         on_full: OnFull,
         from: EventPosition,
     ) -> Result<bool, Error> {
-        self.client().require_format(ORDERS_FORMAT, "a subscription with `from`").await?;
         let filter = filter.into_wire();
         let make = |attempt: Attempt| v1::SubscribeRequest {
             request_id: Some(attempt.id),
@@ -295,28 +271,5 @@ impl Admin {
             .changing()
             .change(Duration::ZERO, make, topic_service::SUBSCRIBE, |answer| Ok(Ok(answer.created)))
             .await
-    }
-
-    /// As [`Admin::topic`], with what the topic keeps and how far its cursors have come.
-    ///
-    /// # Errors
-    /// [`Reason::TopicNotFound`](crate::Reason::TopicNotFound); otherwise as for every read.
-    pub async fn topic_details(&self, topic: &str) -> Result<TopicDetails, Error> {
-        let make = || v1::GetTopicRequest {
-            namespace: self.client().namespace().to_owned(),
-            topic: topic.to_owned(),
-            stale_ok: false,
-        };
-        let v1::GetTopicResponse { topic, subscriptions, origin: _ } =
-            self.client().reading().read(make, topic_service::GET_TOPIC).await?;
-        let mut info = topic.ok_or_else(|| Error::Protocol { expected: "a topic", found: "none".to_owned() })?;
-        let cursors =
-            subscriptions.iter().filter_map(|it| Some(Cursor::from_wire(it.queue.clone(), it.cursor?))).collect();
-        Ok(TopicDetails {
-            kept: info.kept.take().map(KeptEvents::from_wire),
-            info: TopicInfo::from_wire(info),
-            subscriptions: subscriptions.into_iter().map(Subscription::from_wire).collect(),
-            cursors,
-        })
     }
 }

@@ -387,12 +387,12 @@ impl Routes {
     /// The leader that a reply on `route` names, if the client may follow it.
     fn leader_named(&self, route: &Route, metadata: &MetadataMap) -> Option<Arc<str>> {
         let text = |key| metadata.get(key)?.to_str().ok().filter(|text| !text.is_empty());
-        let (leader, cluster) = (self.hinted(text(metadata::LEADER)?)?, text(metadata::CLUSTER));
+        let (leader, cluster) = (self.hinted(text(metadata::LEADER)?)?, text(metadata::CLUSTER)?);
         let mut state = self.lock();
         if route.proof.is_none() {
-            state.belongs_to(route, cluster);
+            state.belongs_to(route, Some(cluster));
         }
-        let is_ours = cluster.is_some() && cluster == state.cluster.as_deref();
+        let is_ours = state.cluster.as_deref() == Some(cluster);
         (is_ours || self.configured.contains(&leader)).then_some(leader)
     }
 

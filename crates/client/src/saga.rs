@@ -37,7 +37,6 @@ mod contract;
 mod counts;
 mod definition;
 mod definitions;
-mod details;
 pub mod inbox;
 mod info;
 mod items;
@@ -47,6 +46,7 @@ mod owner;
 mod participant;
 mod preview;
 mod start;
+mod step_status;
 mod unreached;
 mod wait;
 
@@ -57,21 +57,18 @@ pub use self::change::{CancelCall, Cancelled, CompleteCall, Completed, RetryCall
 pub use self::counts::SagaCounts;
 pub use self::definition::{Definition, Events, Review, Step};
 pub use self::definitions::{DefinitionInfo, StoredDefinition};
-pub use self::details::{
-    ItemProgress, PastAttempts, SagaDetails, SagaDetailsPage, SagaFailure, SearchGap, StepDetails,
-};
 #[cfg(feature = "postgres")]
 pub use self::inbox::postgres::{PostgresInbox, Transaction};
 pub use self::inbox::{FileInbox, Inbox, MemoryInbox};
-pub use self::info::{GetCall, Phase, SagaEvent, SagaInfo, StepState, StepStatus};
+pub use self::info::{GetCall, Phase, SagaEvent, SagaFailure, SagaInfo, SearchGap};
 pub use self::items::{Item, ItemPage, ItemsCall};
 pub use self::list::{ListCall, SagaPage};
 pub use self::migration::{Migration, MigrationAnnounced, MigrationCause, MigrationOutcome, MissedUndo, SagaMigration};
 pub(crate) use self::owner::SagaTimes;
 pub use self::participant::Participant;
 pub use self::preview::StepPreview;
-pub(crate) use self::start::check_format as check_start_format;
 pub use self::start::{StartCall, Started};
+pub use self::step_status::{ItemProgress, PastAttempts, StepState, StepStatus};
 #[doc(hidden)]
 pub use self::unreached::Unreached;
 pub use self::wait::WaitCall;

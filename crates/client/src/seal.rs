@@ -27,7 +27,7 @@ impl Admin {
     /// Checks that the cluster with this id can be sealed, and returns the seal that it has.
     ///
     /// # Errors
-    /// [`Reason::Upgrading`](crate::Reason::Upgrading) below format 12. It needs `admin` on all namespaces.
+    /// As for [`Admin::seal`].
     pub async fn check_seal(&self, cluster_id: &str) -> Result<ClusterSeal, Error> {
         self.call_seal(cluster_id, true).await
     }

@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use ticketrail_proto::v1;
 
-use crate::format::KEYS_FORMAT;
-use crate::{Client, Error, wire};
+use crate::wire;
 
 /// Defines [`QueueConfig`] from one row for each setting: its field, its method, and its way to the wire and back.
-/// `since` names the format of a setting that an older node would drop.
 macro_rules! settings {
-    ($($(#[$doc:meta])* $name:ident: $type:ident $(<$item:ident>)? $(since $format:ident)?,)*) => {
+    ($($(#[$doc:meta])* $name:ident: $type:ident $(<$item:ident>)?,)*) => {
         /// The settings of a queue. An absent setting has its default when a queue is created, and stays as it is in an update.
         /// Each setting has a field, and a method that sets it.
         ///
@@ -34,14 +32,6 @@ macro_rules! settings {
                     self
                 }
             )*
-
-            /// Refuses settings of which an older node would store only a part.
-            pub(crate) async fn check_format(&self, client: &Client) -> Result<(), Error> {
-                $($(if self.$name.is_some() {
-                    client.require_format($format, concat!("the setting `", stringify!($name), "`")).await?;
-                })?)*
-                Ok(())
-            }
 
             pub(crate) fn into_wire(self) -> v1::QueueSettings {
                 v1::QueueSettings { $($name: OnWire::into_wire(self.$name),)* }
@@ -119,15 +109,15 @@ settings! {
     max_hold: Duration,
     /// Where a message's key is: `header:NAME`, `tag:NAME` or `group`. Keys take turns, and each has its own limits. Empty: new
     /// messages have no key. Not together with `max_wait`, or in a queue that feeds a saga. Default: empty.
-    key_by: String since KEYS_FORMAT,
+    key_by: String,
     /// The maximum number of leases of one key at one time, up to 1,000,000; 0: no limit. Default 0.
-    key_max_leased: u64 since KEYS_FORMAT,
+    key_max_leased: u64,
     /// How many messages of one key may be leased per second: up to 1,000,000, with three decimals; 0: no limit. Default 0.
-    key_rate: f64 since KEYS_FORMAT,
+    key_rate: f64,
     /// How many messages of one key may be leased in one burst, up to 1,000,000; 0: one second's worth of `key_rate`. Default 0.
-    key_burst: u64 since KEYS_FORMAT,
+    key_burst: u64,
     /// The maximum number of messages of one key, in all states together; 0: no limit. Default 0.
-    key_max_depth: u64 since KEYS_FORMAT,
+    key_max_depth: u64,
 }
 
 /// A setting that may be absent, and the field `W` that carries it.

@@ -107,9 +107,6 @@ impl Settlement {
     /// Rejects the step of a saga, and vouches that no attempt under its idempotency key had an effect or can have one: a gateway
     /// has answered "declined" for that key. The step counts as not done, even after a failed attempt or a lost lease. For any
     /// other message, this is [`Settlement::reject`].
-    ///
-    /// A cluster whose upgrade is not finalized refuses the whole request with [`Reason::Upgrading`], or takes this for a plain
-    /// rejection.
     pub fn no_effect(delivery: &Delivery, code: impl Into<String>, text: impl Into<String>) -> Self {
         Self::no_effect_token(delivery.token.clone(), code, text)
     }
@@ -168,7 +165,7 @@ impl Settlement {
     /// Holds the message for at least this long, if the settlement says that a dependency is unavailable.
     pub(crate) fn held_for(mut self, delay: Duration) -> Self {
         if let Some(Verdict::Unavailable(unavailable)) = &mut self.wire.verdict {
-            unavailable.delay = Some(wire::to_duration(delay));
+            unavailable.delay = (!delay.is_zero()).then(|| wire::to_duration(delay));
         }
         self
     }

@@ -98,11 +98,9 @@ impl Server {
         let dir = tempfile::Builder::new().prefix("ticketrail-test-").tempdir().map_err(not_run)?;
         let log = File::create(dir.path().join("server.log")).map_err(not_run)?;
         let ready = dir.path().join("ready");
-        let version = Command::new(&program).arg("--version").output().map_err(not_run)?.stdout;
-        let has_test_clock = !["rail 0.1.", "rail 0.2."].iter().any(|old| version.starts_with(old.as_bytes()));
         let mut command = isolated(&program);
         command
-            .args(if has_test_clock { &["dev", "--for-tests"][..] } else { &["serve"] })
+            .args(["dev", "--for-tests"])
             .args(arguments)
             // Without an HTTP port: several servers can run at the same time.
             .args(["--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none"])

@@ -41,7 +41,6 @@ pub(crate) enum Origin {
     Fixed,
     /// It is read by the call that needs it.
     File(PathBuf),
-    Function,
     /// A function whose tokens are valid as soon as they are issued.
     Provider,
 }
@@ -181,7 +180,7 @@ impl Token {
             Origin::Fixed => false,
             // A pipe is read only once.
             Origin::File(path) => path.is_file() || !path.exists(),
-            Origin::Function | Origin::Provider => true,
+            Origin::Provider => true,
         };
         can_change && self.lock().accepted.is_some()
     }
@@ -221,8 +220,8 @@ impl Token {
         match self.0.origin {
             Origin::Fixed => {}
             Origin::File(_) => self.ask(&mut state, true),
-            Origin::Function | Origin::Provider if state.renewed_at >= Some(refused.at) => {}
-            Origin::Function | Origin::Provider => {
+            Origin::Provider if state.renewed_at >= Some(refused.at) => {}
+            Origin::Provider => {
                 state.is_refused |= refused.is_unauthenticated;
                 let turn = state.forced_at.map(|at| at + FRESH_FOR).filter(|turn| *turn > retry::now());
                 if turn.is_none() && !state.is_asking {

@@ -10,7 +10,7 @@ use crate::call::Attempt;
 use crate::hook::{self, Headers, Operation, Outgoing};
 use crate::position::{Batch, Position};
 use crate::retry::Attempts;
-use crate::{Admin, Client, Error, Refusal, sharing, wire};
+use crate::{Admin, Client, Cursor, Error, KeptEvents, Refusal, sharing, wire};
 
 /// One topic of one namespace. It is cheap to clone.
 ///
@@ -380,8 +380,9 @@ impl OnFull {
     }
 }
 
-/// A topic with its settings and counters.
+/// A topic with its settings and counters, its subscriptions and its kept events.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct TopicInfo {
     /// Its namespace.
     pub namespace: String,
@@ -395,10 +396,29 @@ pub struct TopicInfo {
     pub subscription_count: u32,
     /// Its counters.
     pub stats: TopicStats,
+    /// What it keeps. `None`: it has no retention.
+    pub kept: Option<KeptEvents>,
+    /// Its subscriptions, in the order in which they were made. A list of topics leaves them out.
+    pub subscriptions: Vec<Subscription>,
+    /// The cursors of the subscriptions that began in the past or had a replay. A list of topics leaves them out.
+    pub cursors: Vec<Cursor>,
+}
+
+/// An empty topic without a name, for tests of code that shows topics.
+impl Default for TopicInfo {
+    fn default() -> Self {
+        Self::from_wire(v1::TopicInfo::default(), Vec::new())
+    }
 }
 
 impl TopicInfo {
-    pub(crate) fn from_wire(info: v1::TopicInfo) -> Self {
+    /// The cursor of a subscribed queue, if it has one.
+    pub fn cursor(&self, queue: &str) -> Option<&Cursor> {
+        self.cursors.iter().find(|cursor| cursor.queue == queue)
+    }
+
+    fn from_wire(info: v1::TopicInfo, subscriptions: Vec<v1::Subscription>) -> Self {
+        let cursor = |it: &v1::Subscription| Some(Cursor::from_wire(it.queue.clone(), it.cursor?));
         let v1::TopicStats { published, copies, duplicates, refused, shed, event_ids } = info.stats.unwrap_or_default();
         Self {
             namespace: info.namespace,
@@ -407,6 +427,9 @@ impl TopicInfo {
             dedup_window: info.dedup_window.and_then(wire::duration).unwrap_or_default(),
             subscription_count: info.subscription_count,
             stats: TopicStats { published, copies, duplicates, refused, shed, event_ids },
+            kept: info.kept.map(KeptEvents::from_wire),
+            cursors: subscriptions.iter().filter_map(cursor).collect(),
+            subscriptions: subscriptions.into_iter().map(Subscription::from_wire).collect(),
         }
     }
 }
@@ -533,12 +556,19 @@ impl Admin {
         change!(self, topic, UnsubscribeRequest { queue: queue.to_owned() }, UNSUBSCRIBE, |_| ())
     }
 
-    /// Shows one topic with its subscriptions, in the order in which they were made.
+    /// Shows one topic with its subscriptions and their cursors.
     ///
     /// # Errors
     /// [`Reason::TopicNotFound`](crate::Reason::TopicNotFound); otherwise as for every read.
-    pub async fn topic(&self, topic: &str) -> Result<(TopicInfo, Vec<Subscription>), Error> {
-        self.topic_details(topic).await.map(|details| (details.info, details.subscriptions))
+    pub async fn topic(&self, topic: &str) -> Result<TopicInfo, Error> {
+        let make = || v1::GetTopicRequest {
+            namespace: self.client().namespace().to_owned(),
+            topic: topic.to_owned(),
+            stale_ok: false,
+        };
+        let answer = self.client().reading().read(make, topic_service::GET_TOPIC).await?;
+        let info = answer.topic.ok_or_else(|| Error::Protocol { expected: "a topic", found: "none".to_owned() })?;
+        Ok(TopicInfo::from_wire(info, answer.subscriptions))
     }
 
     /// Lists all topics of the namespace, by name. It reads page by page, at most 10,000 topics.
@@ -556,7 +586,7 @@ impl Admin {
                 stale_ok: false,
             };
             let page = self.client().reading().read(make, topic_service::LIST_TOPICS).await?;
-            topics.extend(page.topics.into_iter().map(TopicInfo::from_wire));
+            topics.extend(page.topics.into_iter().map(|topic| TopicInfo::from_wire(topic, Vec::new())));
             if page.next_page_token.is_empty() {
                 return Ok(topics);
             }

@@ -15,7 +15,7 @@ use crate::{Client, Error, Refusal};
 /// # use ticketrail_client::{Client, QueueConfig};
 /// # async fn example(client: Client) -> Result<(), ticketrail_client::Error> {
 /// let settings = QueueConfig::default().max_attempts(3);
-/// client.admin().validate().create_queue_with("payments", settings).await?;
+/// client.admin().validate().create_queue("payments", settings).await?;
 /// # Ok(())
 /// # }
 /// ```
@@ -37,10 +37,9 @@ impl<'a> Validate<'a> {
     /// those before it had been made.
     ///
     /// # Errors
-    /// As for every read; also if a permission or a quota does not suffice, or if there are more than 10,000 changes. A server of
-    /// 0.1.0 refuses with [`Code::Unimplemented`](crate::Code::Unimplemented).
+    /// As for every read; also if a permission or a quota does not suffice, or if there are more than 10,000 changes.
     pub async fn plan(&self, plan: Plan) -> Result<Vec<(usize, Refusal)>, Error> {
-        let request = self.request(plan).await?;
+        let request = self.request(plan);
         self.client.reading().read(|| request.clone(), admin_service::VALIDATE_CHANGES).await.map(refused)
     }
 
@@ -49,22 +48,20 @@ impl<'a> Validate<'a> {
     /// # Errors
     /// As that call; also if such a fence is lost.
     pub async fn fenced_plan(&self, plan: Plan) -> Result<Vec<(usize, Refusal)>, Error> {
-        let request = self.request(plan).await?;
+        let request = self.request(plan);
         let fenced = self.client.changing().explained(admin_service::VALIDATE_CHANGES);
         self.client.reading().read(|| request.clone(), fenced).await.map(refused)
     }
 
-    async fn request(&self, plan: Plan) -> Result<v1::ValidateChangesRequest, Error> {
-        plan.check_format(self.client).await?;
-        Ok(v1::ValidateChangesRequest { namespace: self.client.namespace().to_owned(), changes: plan.changes })
+    fn request(&self, plan: Plan) -> v1::ValidateChangesRequest {
+        v1::ValidateChangesRequest { namespace: self.client.namespace().to_owned(), changes: plan.changes }
     }
 
-    /// Whether [`Admin::create_queue_with`](crate::Admin::create_queue_with) would succeed.
+    /// Whether [`Admin::create_queue`](crate::Admin::create_queue) would succeed.
     ///
     /// # Errors
     /// As that call.
-    pub async fn create_queue_with(&self, queue: &str, settings: QueueConfig) -> Result<(), Error> {
-        settings.check_format(self.client).await?;
+    pub async fn create_queue(&self, queue: &str, settings: QueueConfig) -> Result<(), Error> {
         let request = v1::CreateQueueRequest {
             namespace: self.client.namespace().to_owned(),
             queue: queue.to_owned(),
@@ -75,12 +72,11 @@ impl<'a> Validate<'a> {
         self.client.reading().read(|| request.clone(), admin_service::CREATE_QUEUE).await.map(drop)
     }
 
-    /// Whether [`Admin::update_queue_with`](crate::Admin::update_queue_with) would succeed.
+    /// Whether [`Admin::update_queue`](crate::Admin::update_queue) would succeed.
     ///
     /// # Errors
     /// As that call.
-    pub async fn update_queue_with(&self, queue: &str, settings: QueueConfig) -> Result<(), Error> {
-        settings.check_format(self.client).await?;
+    pub async fn update_queue(&self, queue: &str, settings: QueueConfig) -> Result<(), Error> {
         let request = v1::UpdateQueueRequest {
             namespace: self.client.namespace().to_owned(),
             queue: queue.to_owned(),
@@ -91,17 +87,11 @@ impl<'a> Validate<'a> {
         self.client.reading().read(|| request.clone(), admin_service::UPDATE_QUEUE).await.map(drop)
     }
 
-    /// Whether [`Admin::set_namespace_with`](crate::Admin::set_namespace_with) would succeed.
+    /// Whether [`Admin::set_namespace`](crate::Admin::set_namespace) would succeed.
     ///
     /// # Errors
     /// As that call.
-    pub async fn set_namespace_with(
-        &self,
-        namespace: &str,
-        defaults: QueueConfig,
-        auto_create: bool,
-    ) -> Result<(), Error> {
-        defaults.check_format(self.client).await?;
+    pub async fn set_namespace(&self, namespace: &str, defaults: QueueConfig, auto_create: bool) -> Result<(), Error> {
         let request = v1::SetNamespaceRequest {
             namespace: namespace.to_owned(),
             defaults: Some(defaults.into_wire()),

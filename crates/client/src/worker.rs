@@ -323,7 +323,7 @@ impl Worker {
     }
 
     /// Finishes sagas before beginning new ones, whatever the order of the queues: undos come first, then later steps. No queue
-    /// starves. A [participant](crate::saga::Participant) always does this. It has no effect on a cluster before format 12.
+    /// starves. A [participant](crate::saga::Participant) always does this.
     pub fn later_steps_first(mut self) -> Self {
         self.later_steps_first = true;
         self

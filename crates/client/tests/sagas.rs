@@ -1,7 +1,5 @@
 //! What the SDK asks of the saga service, and what it makes of the answers.
 
-#[path = "sagas/format.rs"]
-mod format;
 #[path = "sagas/migration.rs"]
 mod migration;
 
@@ -42,8 +40,6 @@ struct Desk {
     /// What a look at a saga shows, one after the other; the last one stays.
     sagas: Vec<v1::Saga>,
     definition: v1::SagaDefinition,
-    /// The formats that the cluster reports, one for each call. After them it reports none, like a node of 0.1.0.
-    formats: Vec<u32>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -427,9 +423,8 @@ async fn definitions_are_stored_shown_listed_and_deleted() {
     assert_eq!(server.desk(|desk| desk.deleted.take()).map(|request| request.name), Some("order".to_owned()));
 }
 
-/// This server answers at once and filters nothing, as one of version 0.1 does.
 #[tokio::test]
-async fn waits_and_filters_ask_the_server_and_work_without_its_help() {
+async fn waits_and_filters_are_left_to_the_server() {
     let (client, server) = shop().await;
     let orders = client.saga("order");
     let at = |status| saga(v1::SagaPhase::Running, status, &[]);
@@ -439,10 +434,7 @@ async fn waits_and_filters_ask_the_server_and_work_without_its_help() {
     let asked = server.desk(|desk| desk.got.take()).expect("a request");
     assert_eq!((asked.wait.map(|wait| wait.seconds), asked.while_status.as_deref()), (Some(30), Some("PAID")));
 
-    let failing = |status| v1::Saga { failing: true, ..at(status) };
-    server.desk(|desk| desk.sagas = vec![at("PAID"), failing("PAID"), failing("SHIPPED")]);
-    let page = orders.list().status("PAID").failing().newest_first().await.expect("a page");
-    assert_eq!(page.sagas.iter().map(|saga| saga.status.as_str()).collect::<Vec<_>>(), ["PAID"]);
+    orders.list().status("PAID").failing().newest_first().await.expect("a page");
     let asked = server.desk(|desk| desk.listed.take()).expect("a request");
     assert_eq!((asked.status.as_str(), asked.failing, asked.newest_first), ("PAID", true, true));
 

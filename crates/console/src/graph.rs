@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use maud::{Markup, html};
-use ticketrail_client::saga::{Definition, StepDetails, StepState, StepStatus};
+use ticketrail_client::saga::{Definition, StepState, StepStatus};
 
 use crate::text::{cut, short};
 
@@ -74,49 +74,28 @@ const WILL_RETRY: &str = "will retry";
 /// What the picture shows of a step.
 pub(crate) struct Drawn<'a> {
     pub(crate) step: &'a StepStatus,
-    /// Its items, and why it waits.
-    pub(crate) details: Option<&'a StepDetails>,
     /// Whether what is open of it is its undo.
     pub(crate) is_undo: bool,
 }
 
-impl<'a> From<&'a StepDetails> for Drawn<'a> {
-    fn from(details: &'a StepDetails) -> Self {
-        Self { step: &details.status, details: Some(details), is_undo: false }
+impl<'a> From<&'a StepStatus> for Drawn<'a> {
+    fn from(step: &'a StepStatus) -> Self {
+        Self { step, is_undo: false }
     }
 }
 
 impl Drawn<'_> {
-    fn is(&self, so: impl Fn(&StepDetails) -> bool) -> bool {
-        self.details.is_some_and(so)
-    }
-
-    /// Whether it was skipped or cancelled, and so had no effect.
-    fn is_left_out(&self) -> bool {
-        self.is(|step| step.skipped || step.cancelled)
-    }
-
     /// Its state in a word or two.
     pub(crate) fn words(&self) -> &'static str {
         let (state, is_live) = (self.step.state, self.step.state == StepState::Live);
         match () {
-            () if self.is(|step| step.skipped) => "skipped",
-            () if self.is(|step| step.cancelled) => "cancelled",
-            () if self.is(|step| step.waits_for_undo) => "awaits undo",
+            () if self.step.waits_for_undo => "awaits undo",
             () if state == StepState::Stuck && self.is_undo => "undo stuck",
-            () if is_live && self.is(|step| step.held_by.is_some()) => "held back",
-            () if is_live && self.is(|step| step.no_worker) => "no worker",
+            () if is_live && self.step.held_by.is_some() => "held back",
+            () if is_live && self.step.no_worker => "no worker",
             () if is_live && self.step.lease.is_none() && self.step.next_attempt_at.is_some() => WILL_RETRY,
             () => words(state),
         }
-    }
-
-    fn sign(&self) -> &'static str {
-        if self.is_left_out() { "–" } else { sign(self.step.state) }
-    }
-
-    fn class(&self) -> &'static str {
-        if self.is_left_out() { "skipped" } else { class(self.step.state) }
     }
 
     /// Its box. An open step leads to its details.
@@ -124,7 +103,7 @@ impl Drawn<'_> {
         let (step, state) = (self.step, self.words());
         let is_open = matches!(step.state, StepState::Live | StepState::Undoing | StepState::Stuck);
         let time = step.since.map(|at| short(now.duration_since(at).unwrap_or_default()));
-        let more = match (self.details.and_then(|step| step.items.as_ref()), time) {
+        let more = match (&step.items, time) {
             (Some(items), _) if items.undone > 0 => format!("{}/{} undone", items.undone, items.count),
             (Some(items), _) => format!("{}/{} items", items.done, items.count),
             (None, _) if state == WILL_RETRY => {
@@ -137,10 +116,10 @@ impl Drawn<'_> {
         };
         Tile {
             name: step.name.clone(),
-            class: self.class(),
-            sign: self.sign(),
+            class: class(step.state),
+            sign: sign(step.state),
             state,
-            joint: if self.is(|step| step.items.is_some()) { ", " } else { " " },
+            joint: if self.step.items.is_some() { ", " } else { " " },
             more,
             link: is_open.then(|| crate::pages::saga::anchor(step)),
         }
@@ -323,6 +302,7 @@ fn class(state: StepState) -> &'static str {
         StepState::Undoing => "undoing",
         StepState::Undone => "undone",
         StepState::Stuck => "stuck",
+        StepState::Skipped | StepState::Cancelled => "skipped",
     }
 }
 
@@ -337,6 +317,8 @@ fn words(state: StepState) -> &'static str {
         StepState::Undone => "undone",
         StepState::Stuck => "stuck",
         StepState::GivenUp => "given up",
+        StepState::Skipped => "skipped",
+        StepState::Cancelled => "cancelled",
         StepState::Other => "unknown",
     }
 }
@@ -351,6 +333,7 @@ fn sign(state: StepState) -> &'static str {
         StepState::Unknown => "?",
         StepState::Undoing | StepState::Undone => "↶",
         StepState::Stuck => "!",
+        StepState::Skipped | StepState::Cancelled => "–",
     }
 }
 
@@ -364,7 +347,7 @@ mod tests {
     use crate::pages::tests::step;
 
     fn drawn(step: &StepStatus) -> Tile {
-        Drawn { step, details: None, is_undo: false }.tile(SystemTime::UNIX_EPOCH + Duration::from_secs(250))
+        Drawn { step, is_undo: false }.tile(SystemTime::UNIX_EPOCH + Duration::from_secs(250))
     }
 
     #[test]

@@ -23,10 +23,8 @@ pub(crate) mod tests {
     //! Made-up answers of the API.
 
     use std::sync::Arc;
-    use std::time::SystemTime;
 
-    use bytes::Bytes;
-    use ticketrail_client::saga::{Phase, SagaInfo, SagaKey, StepState, StepStatus};
+    use ticketrail_client::saga::{SagaInfo, SagaKey, StepState, StepStatus};
     use ticketrail_client::transport::Endpoint;
     use ticketrail_client::{ClusterInfo, ClusterMember};
 
@@ -42,66 +40,28 @@ pub(crate) mod tests {
 
     /// A cluster with a leader. `alive` says which nodes answer.
     pub(crate) fn cluster(alive: &[bool]) -> ClusterInfo {
-        let member = |(place, alive): (usize, &bool)| ClusterMember {
-            node_id: place as u64 + 1,
-            name: format!("rail-{place}"),
-            peer_address: String::new(),
-            client_address: String::new(),
-            voter: true,
-            alive: *alive,
-            matched_index: None,
-            applied_index: None,
-            disk_low: false,
+        let member = |(index, alive): (usize, &bool)| {
+            let mut member = ClusterMember::default();
+            (member.node_id, member.name) = (index as u64 + 1, format!("rail-{index}"));
+            (member.voter, member.alive) = (true, *alive);
+            member
         };
-        ClusterInfo {
-            cluster_id: String::new(),
-            leader_id: Some(1),
-            term: 1,
-            raft_group_leaders: Default::default(),
-            answered_by: 1,
-            members: alive.iter().enumerate().map(member).collect(),
-            changing: false,
-            recovery: None,
-        }
+        let mut cluster = ClusterInfo::default();
+        (cluster.leader_id, cluster.term, cluster.answered_by) = (Some(1), 1, 1);
+        cluster.members = alive.iter().enumerate().map(member).collect();
+        cluster
     }
 
     pub(crate) fn step(name: &str, state: StepState) -> StepStatus {
-        StepStatus {
-            name: name.to_owned(),
-            state,
-            since: None,
-            queue: String::new(),
-            message_id: String::new(),
-            window_remaining: None,
-            output: Bytes::new(),
-            wait_until: None,
-            failures: 0,
-            last_failure: None,
-            next_attempt_at: None,
-            lease: None,
-            output_bytes: 0,
-        }
+        let mut step = StepStatus::default();
+        (step.name, step.state) = (name.to_owned(), state);
+        step
     }
 
     pub(crate) fn saga() -> SagaInfo {
-        SagaInfo {
-            key: SagaKey { namespace: "default".to_owned(), definition: "order".to_owned(), id: "o-7001".to_owned() },
-            version: 1,
-            phase: Phase::Running,
-            status: String::new(),
-            started_at: SystemTime::UNIX_EPOCH,
-            phase_since: SystemTime::UNIX_EPOCH,
-            deadline: None,
-            search_keys: Vec::new(),
-            shadow: false,
-            steps: Vec::new(),
-            events: Vec::new(),
-            events_dropped: 0,
-            input: Bytes::new(),
-            content_type: String::new(),
-            input_bytes: 0,
-            owner: String::new(),
-            given_up: 0,
-        }
+        let mut saga = SagaInfo::default();
+        saga.key = SagaKey { namespace: "default".to_owned(), definition: "order".to_owned(), id: "o-7001".to_owned() };
+        saga.version = 1;
+        saga
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use ticketrail_client::{Client, ClusterInfo, ClusterVersions, Error, LimitKind, Pause, QueueDetails};
+use ticketrail_client::{Client, ClusterInfo, Error, LimitKind, Pause, QueueInfo};
 use tokio::task::AbortHandle;
 
 use crate::clock;
@@ -27,8 +27,6 @@ const SHARE: u32 = 10;
 pub(crate) struct Reading {
     /// The cluster, as far as the node knows it.
     pub(crate) cluster: Result<ClusterInfo, Error>,
-    /// Its versions and its format.
-    pub(crate) versions: ClusterVersions,
     /// The queues of all namespaces, in the order in which they were created.
     pub(crate) queues: Result<Vec<QueueRow>, Error>,
     /// The namespaces that the person may view.
@@ -43,11 +41,9 @@ impl Reading {
     /// Made-up answers, for tests.
     #[cfg(test)]
     pub(crate) fn made_up(cluster: ClusterInfo, queues: Vec<QueueRow>) -> Self {
-        let versions = ClusterVersions::default();
         let namespaces = queues.iter().map(|row| row.namespace.clone()).collect();
         Self {
             cluster: Ok(cluster),
-            versions,
             queues: Ok(queues),
             namespaces,
             namespaces_error: None,
@@ -137,9 +133,9 @@ pub(crate) struct QueueRow {
 
 impl QueueRow {
     /// What lists show of this queue.
-    fn new(queue: QueueDetails) -> Self {
+    fn new(queue: QueueInfo) -> Self {
         let no_worker = queue.has_no_worker();
-        let QueueDetails { namespace, name, id, settings, pause, closed, stats, dead_letters, limits, workers, .. } =
+        let QueueInfo { namespace, name, id, settings, pause, closed, stats, dead_letters, limits, workers, .. } =
             queue;
         let broken = limits.into_iter().find(|limit| limit.kind == LimitKind::Breaker).map(|limit| limit.dependency);
         let dead_letter_queue = settings.dead_letter_queue.filter(|queue| !queue.is_empty());
@@ -221,8 +217,7 @@ impl Pulse {
         }
         let begun = clock::tick();
         let admin = client.admin();
-        let (cluster, mut queues, names) =
-            futures::join!(admin.cluster_with_versions(), all_queues(client), admin.namespace_names());
+        let (cluster, mut queues, names) = futures::join!(admin.cluster(), all_queues(client), admin.namespace_names());
         let namespaces_error = names.as_ref().err().cloned();
         let with_queue = queues.iter().flatten().map(|row| row.namespace.clone());
         let mut namespaces: BTreeSet<_> = with_queue.chain(names.unwrap_or_default()).collect();
@@ -230,8 +225,6 @@ impl Pulse {
         if !(is_in_doubt && may_view(&client.in_namespace("default")).await.is_err_and(|error| is_denied(&error))) {
             namespaces.insert("default".to_owned());
         }
-        let versions = cluster.as_ref().map(|(_, versions)| versions.clone()).unwrap_or_default();
-        let cluster = cluster.map(|(cluster, _)| cluster);
         let taken = clock::tick();
         if let Ok(queues) = &mut queues {
             match self.sees_all {
@@ -240,7 +233,7 @@ impl Pulse {
             }
         }
         let took = taken.saturating_duration_since(begun);
-        let reading = Arc::new(Reading { cluster, versions, queues, namespaces, namespaces_error, taken, took });
+        let reading = Arc::new(Reading { cluster, queues, namespaces, namespaces_error, taken, took });
         *self.latest.lock() = Some(Arc::clone(&reading));
         reading
     }
@@ -274,7 +267,7 @@ impl Drop for Sampler {
 
 /// Fails if the client may view nothing in its namespace.
 pub(crate) async fn may_view(client: &Client) -> Result<(), Error> {
-    client.admin().list_queues().without_workers().page_size(1).details().await.map(drop)
+    client.admin().list_queues().without_workers().page_size(1).await.map(drop)
 }
 
 /// All queues, page by page, so that their full descriptions are never in memory together.
@@ -282,7 +275,7 @@ async fn all_queues(client: &Client) -> Result<Vec<QueueRow>, Error> {
     let mut rows = Vec::new();
     let mut call = client.admin().list_queues().all_namespaces().page_size(1_000);
     loop {
-        let page = call.clone().details().await?;
+        let page = call.clone().await?;
         for queue in page.queues {
             let has_own_work = queue.stats.enqueued > 0 || queue.stats.redriven > 0;
             let mut row = QueueRow::new(queue);

@@ -26,7 +26,7 @@ const SALE: RangeInclusive<u32> = 21..=120;
 /// Creates the queue with its keys and their limit.
 pub(crate) async fn limit(client: &Client) -> Result<(), Error> {
     let settings = QueueConfig::default().key_by(format!("header:{HEADER}")).key_max_leased(LIMIT);
-    client.admin().create_queue_with(QUEUE, settings).await.map(drop)
+    client.admin().create_queue(QUEUE, settings).await.map(drop)
 }
 
 /// The store of the order with this number.

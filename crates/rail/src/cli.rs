@@ -123,7 +123,7 @@ pub(crate) fn command() -> Command {
     let command = Cli::command();
     #[cfg(feature = "server")]
     let command = command.mut_subcommand("serve", serve::describe).mut_subcommand("dev", serve::describe);
-    crate::old_names::alias_flags(command)
+    command
 }
 
 /// Parses the command line and runs the command.

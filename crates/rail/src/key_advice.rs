@@ -1,18 +1,16 @@
 //! Warnings about keys that protect less than it seems, or limit more. The server allows all of these settings.
 
 use ticketrail_client::command_line::command_in;
-use ticketrail_client::{Admin, Error, KeyRule, QueueConfig, QueueDetails};
+use ticketrail_client::{Admin, Error, KeyRule, QueueConfig, QueueInfo};
 
 use crate::output;
 use crate::settings::has_key_by;
 
-/// The format from which a saga's queues inherit keys, rules change in batches, and paused keys do not use up a queue's rules.
-pub(crate) const KEY_OPERATIONS_FORMAT: u32 = 12;
 /// The built-in `max_depth`.
 const MAX_DEPTH: u64 = 1_000_000;
 
 /// Warns of a queue that has just been created or updated.
-pub(crate) async fn warn_of_queue(admin: &Admin, queue: &QueueDetails) -> Result<(), Error> {
+pub(crate) async fn warn_of_queue(admin: &Admin, queue: &QueueInfo) -> Result<(), Error> {
     warn_of_flood(&format!("queue {}", queue.name), &queue.settings);
     warn_of_leftovers(admin, queue).await
 }
@@ -37,7 +35,7 @@ pub(crate) fn warn_of_flood(queue: &str, settings: &QueueConfig) {
 }
 
 /// Warns if a queue has lost its `key_by`, and the empty key is still limited or paused.
-pub(crate) async fn warn_of_leftovers(admin: &Admin, queue: &QueueDetails) -> Result<(), Error> {
+pub(crate) async fn warn_of_leftovers(admin: &Admin, queue: &QueueInfo) -> Result<(), Error> {
     if !has_key_by(&queue.settings) && queue.stats.keys.is_some() {
         warn_of_empty_key(&queue.namespace, &queue.name, admin.key(&queue.name, "").await?.effective);
     }

@@ -32,7 +32,7 @@ mod yaml;
 
 use std::process::ExitCode;
 
-use ticketrail_cli::{clock, connect, exit, input, login, old_names, output, parse, process_group};
+use ticketrail_cli::{clock, connect, exit, input, login, output, parse, process_group};
 
 fn main() -> ExitCode {
     let ended = cli::run();

@@ -14,7 +14,6 @@ use ticketrail_input::{nearest, quoted};
 
 pub(crate) use self::all::{SETTINGS, SettingsArgs};
 use self::kind::Form;
-use crate::old_names;
 
 /// One setting: its names, and how to read it from a file and write it to one.
 pub(crate) struct Setting {
@@ -117,32 +116,9 @@ pub(crate) fn named(name: &str) -> Result<&'static Setting, String> {
 pub(crate) fn read(table: &serde_json::Map<String, Value>) -> Result<QueueConfig, String> {
     let mut settings = QueueConfig::default();
     for (name, value) in table {
-        match old_names::FILE_KEYS.iter().find(|(old, _)| old == name) {
-            Some((old, new)) => read_renamed(&mut settings, table, old, named(new)?)?,
-            None => named(name)?.read(&mut settings, value)?,
-        }
+        named(name)?.read(&mut settings, value)?;
     }
     Ok(settings)
-}
-
-/// Reads `setting` under its deprecated name `old`. If the table has the new name too, both must mean the same.
-fn read_renamed(
-    settings: &mut QueueConfig,
-    table: &serde_json::Map<String, Value>,
-    old: &str,
-    setting: &Setting,
-) -> Result<(), String> {
-    let mut read = |name: &str| -> Result<Option<Value>, String> {
-        let Some(value) = table.get(name) else { return Ok(None) };
-        setting.try_set(settings, value).map_err(|wrong| format!("{name}: {wrong}"))?;
-        Ok(setting.value(settings))
-    };
-    match (read(old)?, read(setting.name)?) {
-        (Some(first), Some(second)) if first != second => {
-            Err(format!("{old}: expected one value, but its new name {} has another; remove {old}", setting.name))
-        }
-        _ => Ok(()),
-    }
 }
 
 /// Writes the settings to a table for a file. Absent settings and empty texts are left out.

@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use ticketrail_client::command_line::key_text;
 use ticketrail_client::saga::Definition;
 use ticketrail_client::{
-    DependencyInfo, DependencySettings, EventFilter, NamespaceDetails, OnFull, QueueConfig, QueueDetails, Retention,
-    ScheduleInfo,
+    DependencyInfo, DependencySettings, EventFilter, NamespaceInfo, OnFull, QueueConfig, QueueInfo, Retention,
+    ScheduleInfo, TopicInfo,
 };
 use ticketrail_input::Mistake;
 use ticketrail_input::document::Node;
@@ -28,7 +28,7 @@ pub(crate) use self::line::ChangeLine;
 use self::sagas::Sagas;
 pub(crate) use self::schedules::ScheduleTable;
 use self::schedules::Schedules;
-use self::topics::{FoundTopic, Topics};
+use self::topics::Topics;
 use self::workflows::Workflows;
 use crate::empty::{self, Empty};
 use crate::saga_file::SagaFile;
@@ -121,7 +121,7 @@ impl File {
 
     /// A note on each queue of which [`File::of`] leaves something out.
     pub(crate) fn left_out(there: &There) -> Vec<String> {
-        let note = |queue: &QueueDetails| {
+        let note = |queue: &QueueInfo| {
             let what = keys::table(queue, there).1.join(", ");
             (!what.is_empty())
                 .then(|| format!("queue {}/{} has no key_by, so this leaves out {what}", queue.namespace, queue.name))
@@ -303,7 +303,7 @@ impl Topology {
         }
         for (there, wanted) in both() {
             for (name, wanted) in &wanted.topics {
-                let found = there.topics.iter().find(|(info, ..)| info.name == *name);
+                let found = there.topics.iter().find(|info| info.name == *name);
                 changes.extend(wanted.changes(&there.namespace.name, name, found, prune));
             }
         }
@@ -326,12 +326,12 @@ impl Topology {
 /// The current state of one namespace.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct There {
-    pub(crate) namespace: NamespaceDetails,
-    pub(crate) queues: Vec<QueueDetails>,
+    pub(crate) namespace: NamespaceInfo,
+    pub(crate) queues: Vec<QueueInfo>,
     /// The rules that override something, by queue.
     pub(crate) rules: BTreeMap<String, Rules>,
     pub(crate) dependencies: Vec<DependencyInfo>,
-    pub(crate) topics: Vec<FoundTopic>,
+    pub(crate) topics: Vec<TopicInfo>,
     /// The newest version of each definition.
     pub(crate) sagas: Vec<Definition>,
     pub(crate) schedules: Vec<ScheduleInfo>,
@@ -455,7 +455,7 @@ fn differences(found: &QueueConfig, wanted: &QueueConfig, all: bool) -> Vec<Diff
         .collect()
 }
 
-fn defaults_change(found: &NamespaceDetails, (defaults, auto_create): &(QueueConfig, bool)) -> Option<Change> {
+fn defaults_change(found: &NamespaceInfo, (defaults, auto_create): &(QueueConfig, bool)) -> Option<Change> {
     let mut differences = differences(&found.defaults, defaults, true);
     if found.auto_create != *auto_create {
         let (from, to) = (Some(found.auto_create.to_string()), Some(auto_create.to_string()));
@@ -468,7 +468,7 @@ fn defaults_change(found: &NamespaceDetails, (defaults, auto_create): &(QueueCon
     })
 }
 
-fn queue_change(namespace: &str, name: &str, found: Option<&QueueDetails>, wanted: &QueueConfig) -> Option<Change> {
+fn queue_change(namespace: &str, name: &str, found: Option<&QueueInfo>, wanted: &QueueConfig) -> Option<Change> {
     let Some(found) = found else {
         return Some(Change {
             action: Action::CreateQueue { queue: name.to_owned(), settings: wanted.clone() },

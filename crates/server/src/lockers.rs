@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use ticketrail_console::{Locker, Lockers};
 use ticketrail_core::command::PutLocker;
-use ticketrail_core::{Answer, Command, Feature, Query};
+use ticketrail_core::{Answer, Command, Query};
 use ticketrail_node::Handle;
 use ticketrail_node::call::{Call, CallError, Freshness};
 use tokio::sync::watch;
@@ -35,11 +35,6 @@ impl NodeLockers {
 impl Lockers for NodeLockers {
     fn cluster_id(&self) -> Result<[u8; 16], String> {
         Ok(self.node()?.status().cluster_id)
-    }
-
-    fn are_supported(&self) -> bool {
-        let format = self.node().ok().and_then(|node| node.status().entry_format);
-        format.is_some_and(|format| Feature::Lockers.is_in(format))
     }
 
     fn delay_stop(&self) -> Result<Box<dyn Send>, String> {

@@ -88,9 +88,9 @@ fn run(scene: &mut Scene) -> anyhow::Result<()> {
     let addresses = scene.world.cluster.addresses();
     let (runtime, client) = load::connect(&addresses)?;
     runtime.block_on(async {
-        client.admin().create_queue_with(EMPTY, QueueConfig::default()).await?;
+        client.admin().create_queue(EMPTY, QueueConfig::default()).await?;
         for (queue, messages) in [(LARGE, LARGE_MESSAGES), (TAKEN, TAKEN_MESSAGES)] {
-            client.admin().create_queue_with(queue, QueueConfig::default().max_depth(messages)).await?;
+            client.admin().create_queue(queue, QueueConfig::default().max_depth(messages)).await?;
             for _ in 0..messages {
                 client.queue(queue).send(vec![7; LARGE_BYTES]).await?;
             }
@@ -138,7 +138,7 @@ fn run(scene: &mut Scene) -> anyhow::Result<()> {
             }
             // Streams that are not read get no refusal. They just get no more messages.
             if number == 0 {
-                let taken = TAKEN_MESSAGES - client.admin().queue_details(TAKEN).await?.stats.ready;
+                let taken = TAKEN_MESSAGES - client.admin().queue_with_workers(TAKEN).await?.stats.ready;
                 ensure!(
                     (1..CAP_MIB).contains(&taken),
                     "expected deliveries to stop below {CAP_MIB} MiB, but {taken} were taken"

@@ -105,7 +105,7 @@ impl Probe {
 
 async fn fill(client: &Client, queue: &str, messages: u32, message: impl Fn(u32) -> NewMessage) -> anyhow::Result<()> {
     let settings = QueueConfig::default().max_depth(0);
-    client.admin().create_queue_with(queue, settings).await?;
+    client.admin().create_queue(queue, settings).await?;
     for first in (0..messages).step_by(BATCH as usize) {
         let last = messages.min(first + BATCH);
         let sent = client.queue(queue).send_batch((first..last).map(&message)).await?;
@@ -155,7 +155,7 @@ async fn leases(scene: &mut Scene, client: &Client, round: u32) -> anyhow::Resul
     }
     scene.nemesis.begin("leases run out", "all", &format!("{messages} leases that end together"));
     let expired = poll_async(DEADLINE + lease, async || {
-        let stats = client.admin().describe_queue(&queue).await?.stats;
+        let stats = client.admin().queue(&queue).await?.stats;
         Ok((stats.leases_expired >= u64::from(messages)).then_some(stats.leases_expired))
     })
     .await
@@ -187,7 +187,7 @@ async fn delays(scene: &mut Scene, client: &Client, round: u32) -> anyhow::Resul
     let filling = Instant::now();
     fill(client, &queue, messages, |number| NewMessage::new(format!("{number}")).available_at(due)).await?;
     let filled = filling.elapsed();
-    let waiting = client.admin().describe_queue(&queue).await?.stats.delayed;
+    let waiting = client.admin().queue(&queue).await?.stats.delayed;
     scene.nemesis.begin("due at one instant", "all", &format!("{messages} messages for one instant, {waiting} wait"));
     scene.nemesis.effect("due at one instant", "all", "delayed of the queue's stats", waiting);
     let taken = take_all(client, &queue, messages, filling + ahead).await?;

@@ -71,7 +71,7 @@ fn strike(scene: &mut Scene, runtime: &Runtime, client: &Client, round: u32) -> 
         &format!("term {} after {}", next.term, leader.term),
         1,
     );
-    let enqueued = || Ok::<_, anyhow::Error>(runtime.block_on(client.admin().describe_queue(&queue))?.stats.enqueued);
+    let enqueued = || Ok::<_, anyhow::Error>(runtime.block_on(client.admin().queue(&queue))?.stats.enqueued);
     poll(DEADLINE, || Ok((enqueued()? >= SCHEDULES as u64).then_some(()))).context("expected all runs to start")?;
     let all = runtime.block_on(client.schedules())?;
     let schedules: Vec<&ScheduleInfo> = all.iter().filter(|schedule| names.contains(&schedule.name)).collect();

@@ -57,7 +57,7 @@ fn run(scene: &mut Scene) -> anyhow::Result<()> {
     }
     // The remaining workers finish the other messages.
     let drained = poll(DEADLINE, || {
-        let depth = runtime.block_on(client.admin().describe_queue(QUEUE))?.stats.depth();
+        let depth = runtime.block_on(client.admin().queue(QUEUE))?.stats.depth();
         Ok((depth == 0).then_some(()))
     });
     // The queue is empty when the last ack is applied. The worker hears of it a little later, and then reports it.

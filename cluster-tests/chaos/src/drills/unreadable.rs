@@ -66,7 +66,7 @@ fn run(scene: &mut Scene) -> anyhow::Result<()> {
         scene.world.cluster.node_mut(leader.at)?.server.kill_9()?;
         let next = scene.world.until_leader_after(leader)?;
         scene.nemesis.effect("leaders killed", &name, &format!("term {} after {}", next.term, leader.term), 1);
-        let depth = || Ok::<_, anyhow::Error>(runtime.block_on(client.admin().describe_queue(&queue))?.stats.depth());
+        let depth = || Ok::<_, anyhow::Error>(runtime.block_on(client.admin().queue(&queue))?.stats.depth());
         poll(DEADLINE, || Ok((depth()? == 0).then_some(()))).context("wait until no order is left")?;
         drop(stop);
         let worked = runtime.block_on(work)??;
@@ -94,7 +94,7 @@ async fn take_orders(client: &Client, queue: &str) -> anyhow::Result<()> {
         .max_attempts(ATTEMPTS)
         .backoff_base(Duration::from_millis(100))
         .backoff_cap(Duration::from_millis(500));
-    client.admin().create_queue_with(queue, settings).await?;
+    client.admin().create_queue(queue, settings).await?;
     for order in 0..ORDERS {
         let orders = (0..CUSTOMERS).map(|customer| {
             let body = if order == UNREADABLE { "one table, please".into() } else { format!("[{customer},{order}]") };

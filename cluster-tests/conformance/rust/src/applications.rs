@@ -100,12 +100,12 @@ async fn write(client: &Client, transaction: &Transaction<'_>, call: Command) ->
 }
 
 pub(crate) async fn failure(client: &Client, definition: String, id: String) -> anyhow::Result<Value> {
-    let failure = client.saga(definition).get(id).details().await?.failure;
+    let failure = client.saga(definition).get(id).await?.failure;
     Ok(failure.map_or(json!({}), |failure| json!({ "step": failure.step, "code": failure.code, "text": failure.text })))
 }
 
 pub(crate) async fn counts(client: &Client, queue: &str) -> anyhow::Result<Value> {
-    let stats = client.admin().describe_queue(queue).await?.stats;
+    let stats = client.admin().queue(queue).await?.stats;
     Ok(json!({ "ready": stats.ready, "delayed": stats.delayed, "blocked": stats.blocked, "leased": stats.leased }))
 }
 

@@ -103,7 +103,7 @@ impl Driver {
             builder = builder.token_file(file);
         }
         if let Some(file) = connect.token_function.clone() {
-            builder = builder.token_from(move || token_in(&file));
+            builder = builder.token_from_provider(move |_| token_in(&file));
         }
         if let Some(file) = connect.token_provider.clone() {
             let cache = Mutex::new(String::new());

@@ -34,13 +34,13 @@ impl<'a> Addresses<'a> {
         stage.judge.queues(&["orders"])?;
         let (given, hinted) = (Proxy::with_one_port(stage.world)?, Proxy::with_one_port(stage.world)?);
         let addresses = Self { stage, given, hinted, cluster_id: stage.world.direct.cluster_id()? };
-        addresses.hint(Some(&addresses.cluster_id));
+        addresses.hint(&addresses.cluster_id);
         Ok(addresses)
     }
 
-    fn hint(&self, cluster_id: Option<&str>) {
+    fn hint(&self, cluster_id: &str) {
         let address = self.hinted.addresses().concat().replace("https://", "");
-        self.given.give(Hints::Fixed { address, cluster_id: cluster_id.map(str::to_owned) });
+        self.given.give(Hints::Fixed { address, cluster_id: cluster_id.to_owned() });
     }
 
     /// A driver with this value in `TICKETRAIL_FOLLOW_HINTS`.
@@ -162,7 +162,7 @@ pub(super) fn after_restore(stage: &Stage<'_>) -> anyhow::Result<()> {
     let (addresses, restored) = (Addresses::new(stage)?, OtherCluster::start(stage)?);
     let driver = addresses.driver("")?;
     addresses.send_until_followed(&driver)?;
-    addresses.hint(Some(&restored.nodes.cluster_id()?));
+    addresses.hint(&restored.nodes.cluster_id()?);
     addresses.given.lead_to(&restored.address);
     addresses.hinted.lead_to(&restored.address);
     // The outcome of the first one may be unknown: its connection breaks, and its session is gone.
@@ -173,13 +173,6 @@ pub(super) fn after_restore(stage: &Stage<'_>) -> anyhow::Result<()> {
     driver.ask(send("orders", "a"))?;
     same("messages in the restored cluster", enqueued()?, before + 1)?;
     addresses.kept_to_the_protocol()
-}
-
-pub(super) fn without_id(stage: &Stage<'_>) -> anyhow::Result<()> {
-    let addresses = Addresses::new(stage)?;
-    addresses.hint(None);
-    addresses.work(&addresses.driver("")?, 0)?;
-    addresses.had_no_contact()
 }
 
 pub(super) fn turned_off(stage: &Stage<'_>) -> anyhow::Result<()> {

@@ -74,7 +74,10 @@ pub(super) async fn all(args: &Args) -> anyhow::Result<Vec<Goal>> {
     let (alone, behind) = (empty.1.ms(0.99), flooded.1.ms(0.99));
     let max_added_ms = (JOB * MAX_JOBS_AHEAD).as_secs_f64() * 1_000.0;
     Ok(vec![Goal::must(
-        format!("p99 of the wait {}: at most {max_added_ms} ms ({MAX_JOBS_AHEAD} jobs) more than in an empty queue", flooded.0),
+        format!(
+            "p99 of the wait {}: at most {max_added_ms} ms ({MAX_JOBS_AHEAD} jobs) more than in an empty queue",
+            flooded.0
+        ),
         format!("{:.2} ms more ({behind:.2} and {alone:.2} ms)", behind - alone),
         behind - alone <= max_added_ms,
     )])

@@ -8,7 +8,6 @@ use ticketrail_client::{Batch, Cancelled, Client, Reason, Refusal, Rescheduled, 
 
 use super::{Targets, judge};
 use crate::exit::{Exit, Failure, Said};
-use crate::old_names::{self, Renamed};
 use crate::output::{self, Format, Row, timestamp};
 use crate::parse;
 
@@ -102,7 +101,6 @@ impl ChangedLine {
 }
 
 impl Row for ChangedLine {
-    const OLD_KEYS: Renamed = old_names::CHANGED;
     const COLUMNS: &'static [&'static str] = &["MESSAGE", "OUTCOME", "ID", "AVAILABLE", "REASON"];
 
     fn cells(&self) -> Vec<String> {
@@ -122,7 +120,7 @@ pub(super) async fn cancel(client: &Client, args: Cancel, format: Format) -> Res
     let Batch { results, .. } = client.cancel_batch(targets).await?;
     // "Not found" is a success, so that a repeat does no harm. A mistyped queue must not look like that.
     if let Some(queue) = queue.filter(|_| results.iter().all(|result| matches!(result, Ok(Cancelled::NotFound))))
-        && let Err(error) = client.admin().describe_queue(&queue).await
+        && let Err(error) = client.admin().queue(&queue).await
         && error.reason() == Some(&Reason::QueueNotFound)
     {
         return Err(error.into());

@@ -34,7 +34,8 @@ const FIELDS: &[&str] = &[
 ];
 /// The fields of `retry`.
 const RETRY_FIELDS: &[&str] = &["max_attempts", "backoff_base", "backoff_base_ms", "backoff_cap", "backoff_cap_ms"];
-/// The fields that are printed beside those of the producer, with their deprecated names.
+/// The fields that are printed beside those of the producer. Files that earlier releases have printed also have `due_at`, `line`
+/// and `lease_left_ms`.
 const PRINTED_FIELDS: &[&str] = &[
     "id",
     "namespace",

@@ -5,9 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::{Args, ValueEnum};
 use futures::StreamExt as _;
-use ticketrail_client::{
-    Client, Error, Found, Listed, MessageDetails, MessageInfo, MessageRef, MessageState, Peek as Look, Reason,
-};
+use ticketrail_client::{Client, Error, Found, MessageInfo, MessageRef, MessageState, Peek as Look, Reason};
 
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Format};
@@ -130,7 +128,7 @@ pub(super) async fn peek(client: &Client, args: Peek, format: Format) -> Result<
     let state = args.state.unwrap_or(State::Ready);
     let Seen { mut messages, more } = looked_at(client, queue, state, |look| args.filter(look), limit).await?;
     sort_for_sending(&mut messages, format);
-    let cards: Vec<MessageCard> = messages.into_iter().map(MessageCard::listed).collect();
+    let cards: Vec<MessageCard> = messages.into_iter().map(MessageCard::new).collect();
     output::list(format, &cards)?;
     if cards.is_empty() {
         let states: Vec<_> = state.each().iter().map(|state| state.as_str()).collect();
@@ -140,7 +138,7 @@ pub(super) async fn peek(client: &Client, args: Peek, format: Format) -> Result<
         output::say(format!("these are the first {}: --limit shows more", cards.len()));
     }
     if args.state.is_none() {
-        let stats = client.admin().describe_queue(queue).await?.stats;
+        let stats = client.admin().queue(queue).await?.stats;
         let others = counts([(stats.delayed, "delayed"), (stats.blocked, "blocked"), (stats.leased, "leased")]);
         if !others.is_empty() {
             let whose = if args.key.is_some() { ", of all keys together" } else { "" };
@@ -154,12 +152,12 @@ pub(super) async fn peek(client: &Client, args: Peek, format: Format) -> Result<
 async fn peek_everywhere(client: &Client, args: &Peek, limit: usize, format: Format) -> Result<Exit, Failure> {
     let state = args.state.unwrap_or(State::Any);
     let (mut found, mut more) = (Vec::new(), false);
-    for info in client.admin().describe_queues().await?.into_iter().filter(|info| info.stats.depth() > 0) {
+    for info in client.admin().queues().await?.into_iter().filter(|info| info.stats.depth() > 0) {
         let left = limit - found.len();
         match looked_at(client, &info.name, state, |look| args.filter(look), left).await {
             Ok(mut seen) => {
                 sort_for_sending(&mut seen.messages, format);
-                found.extend(seen.messages.into_iter().map(|message| FoundCard(MessageCard::listed(message))));
+                found.extend(seen.messages.into_iter().map(|message| FoundCard(MessageCard::new(message))));
                 more = seen.more;
                 if more {
                     break;
@@ -182,7 +180,7 @@ async fn peek_everywhere(client: &Client, args: &Peek, limit: usize, format: For
 
 /// Puts the messages of one queue in the order in which `rail msg send --jsonl` must get them, if that is their format. They are
 /// read state by state, which says nothing of their order in a group.
-pub fn sort_for_sending(messages: &mut Vec<Listed<MessageInfo>>, format: Format) {
+pub fn sort_for_sending(messages: &mut Vec<MessageInfo>, format: Format) {
     if format != Format::Jsonl {
         return;
     }
@@ -193,13 +191,13 @@ pub fn sort_for_sending(messages: &mut Vec<Listed<MessageInfo>>, format: Format)
     messages.sort_by_key(|info| info.state != Some(MessageState::Leased));
     // Each group keeps the lines that it has, and fills them in its order.
     let groups: Vec<String> = messages.iter().map(|info| info.message.group.clone()).collect();
-    let mut members: BTreeMap<String, Vec<Listed<MessageInfo>>> = BTreeMap::new();
+    let mut members: BTreeMap<String, Vec<MessageInfo>> = BTreeMap::new();
     for info in messages.drain(..) {
         members.entry(info.message.group.clone()).or_default().push(info);
     }
     for (group, members) in &mut members {
         if !group.is_empty() {
-            members.sort_by_key(|message| turn_in_group(&message.info));
+            members.sort_by_key(turn_in_group);
         }
         members.reverse();
     }
@@ -232,13 +230,13 @@ pub(super) async fn get(client: &Client, args: Get, format: Format) -> Result<Ex
     if let Some(wait) = args.wait {
         return wait_for_outcome(client, target, wait, format).await;
     }
-    show(client.get_details(target).await?, format)?;
+    show(client.get(target).await?, format)?;
     Ok(Exit::Ok)
 }
 
-fn show(MessageDetails { found, report, key, key_hold, .. }: MessageDetails, format: Format) -> std::io::Result<()> {
+fn show(found: Found, format: Format) -> std::io::Result<()> {
     match found {
-        Found::Message(info) => output::card(format, &MessageCard::new(*info, key, key_hold.as_ref()).with(report)),
+        Found::Message(info) => output::card(format, &MessageCard::new(*info)),
         Found::Done(outcome) => output::card(format, &OutcomeCard::new(outcome)),
     }
 }
@@ -266,17 +264,14 @@ async fn wait_for_outcome(
         ),
     };
     let what = format!("expected an outcome of message {}, but {but}", info.message.id);
-    // The wait does not tell the key. If the message has gone since, it is shown without.
-    let (key, key_hold) =
-        client.get_details(&info.message.id).await.map(|it| (it.key, it.key_hold)).unwrap_or_default();
-    output::card(format, &MessageCard::new(*info, key, key_hold.as_ref()))?;
+    output::card(format, &MessageCard::new(*info))?;
     Err(Failure::new(exit, what, next))
 }
 
 /// Shows the messages with this dedup id, from all queues of the namespace that remember it.
 async fn get_everywhere(client: &Client, dedup: &str, format: Format) -> Result<Exit, Failure> {
-    let queues = client.admin().describe_queues().await?;
-    let asked = queues.iter().map(|info| client.get_details(client.queue(&info.name).dedup(dedup)));
+    let queues = client.admin().queues().await?;
+    let asked = queues.iter().map(|info| client.get(client.queue(&info.name).dedup(dedup)));
     let answers: Vec<_> = futures::stream::iter(asked).buffered(AT_ONCE).collect().await;
     let mut found = 0;
     let mut finished = Vec::new();
@@ -314,7 +309,7 @@ const AT_ONCE: usize = 16;
 /// Messages that a command shows.
 pub struct Seen {
     /// The messages that were found.
-    pub messages: Vec<Listed<MessageInfo>>,
+    pub messages: Vec<MessageInfo>,
     /// Whether the queue has more of them.
     pub more: bool,
 }
@@ -347,8 +342,8 @@ pub async fn looked_at_some(
         let mut after = String::new();
         while messages.len() < wanted {
             let size = u32::try_from(wanted - messages.len()).unwrap_or(u32::MAX).min(1_000);
-            let page = filter(queue.peek()).state(*state).page_size(size).after(after).details().await?;
-            messages.extend(page.messages.into_iter().filter(|message| keeps(&message.info)));
+            let page = filter(queue.peek()).state(*state).page_size(size).after(after).await?;
+            messages.extend(page.messages.into_iter().filter(|message| keeps(message)));
             match page.next {
                 Some(next) => after = next,
                 None => break,

@@ -74,7 +74,7 @@ pub(super) async fn run(client: &Client, args: Receive, format: Format) -> Resul
 
 /// Why a queue gave no messages. `None`: it is empty.
 async fn why_nothing(client: &Client, queue: &str) -> Result<Option<String>, Failure> {
-    let info = match client.admin().describe_queue(queue).await {
+    let info = match client.admin().queue(queue).await {
         Err(Error::Refused(refusal)) if refusal.reason == Reason::QueueNotFound => {
             return Ok(Some("there is no such queue; the first message sent to it creates it".to_owned()));
         }

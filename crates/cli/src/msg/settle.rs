@@ -11,7 +11,6 @@ use ticketrail_client::{Batch, Client, Refusal, Settled, Settlement};
 use super::judge;
 use crate::exit::{Exit, Failure, Said};
 use crate::input;
-use crate::old_names::{self, Renamed};
 use crate::output::{self, Format, Row, millis, timestamp};
 use crate::parse;
 
@@ -164,7 +163,6 @@ impl SettledLine {
 }
 
 impl Row for SettledLine {
-    const OLD_KEYS: Renamed = old_names::SETTLED;
     const COLUMNS: &'static [&'static str] = &["OUTCOME", "AVAILABLE", "REASON", "TOKEN"];
 
     fn cells(&self) -> Vec<String> {
@@ -207,7 +205,6 @@ struct ExtendedLine {
 }
 
 impl Row for ExtendedLine {
-    const OLD_KEYS: Renamed = old_names::LEASE;
     const COLUMNS: &'static [&'static str] = &["LEASE", "TOKEN"];
 
     fn cells(&self) -> Vec<String> {

@@ -8,7 +8,6 @@ use ticketrail_client::{Delivery, TakenMessage};
 
 use super::message::{BODY_WIDTH, MessageView};
 use super::ms;
-use crate::old_names::{self, Renamed};
 use crate::output::{Row, cut, millis};
 use crate::parse;
 
@@ -112,7 +111,6 @@ impl DeliveryLine {
 }
 
 impl Row for DeliveryLine {
-    const OLD_KEYS: Renamed = old_names::LEASE;
     const COLUMNS: &'static [&'static str] = &["ID", "RECEIVED", "FAILED", "LEASE", "TOKEN", "BODY"];
 
     fn cells(&self) -> Vec<String> {

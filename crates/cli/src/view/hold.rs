@@ -3,7 +3,7 @@
 use serde::Serialize;
 use ticketrail_client::command_line::key_text;
 use ticketrail_client::{
-    BreakerState, DeliveryLimit, HeldBy, KeyHold, KeyHoldReason, LimitKind, QueueCounters, QueueDetails,
+    BreakerState, DeliveryLimit, HeldBy, KeyHold, KeyHoldReason, LimitKind, QueueCounters, QueueInfo,
 };
 
 use crate::output::timestamp;
@@ -37,7 +37,7 @@ impl LimitView {
 }
 
 /// The limits of a queue, with that of its keys while they hold a message.
-pub fn limits(queue: &QueueDetails) -> Vec<LimitView> {
+pub fn limits(queue: &QueueInfo) -> Vec<LimitView> {
     let keys = keys_text(&queue.stats).map(|text| LimitView {
         kind: "keys",
         dependency: None,
@@ -64,8 +64,7 @@ pub fn limit_text(limit: &DeliveryLimit) -> String {
     match (kind, more_at.map(timestamp)) {
         (LimitKind::Breaker, more_at) => {
             let since = since.map_or_else(String::new, |since| format!(" since {}", timestamp(since)));
-            // A server of an earlier version does not say the state.
-            let state = breaker.filter(|state| *state != BreakerState::Other).unwrap_or(BreakerState::Open);
+            let state = breaker.unwrap_or(BreakerState::Open);
             let next = match (state, more_at) {
                 (BreakerState::HalfOpen, _) if *free > 0 => "a probe can go".to_owned(),
                 (BreakerState::HalfOpen, _) => "its probe is with a worker".to_owned(),
@@ -81,7 +80,7 @@ pub fn limit_text(limit: &DeliveryLimit) -> String {
 }
 
 /// Why a queue delivers nothing now, whatever is ready. `None`: it delivers.
-pub fn held_back(queue: &QueueDetails) -> Option<String> {
+pub fn held_back(queue: &QueueInfo) -> Option<String> {
     if let Some(pause) = &queue.pause {
         return Some(format!("paused by {}: {}", pause.author, pause.reason));
     }
@@ -105,13 +104,9 @@ pub struct HeldByView {
 }
 
 impl HeldByView {
-    /// `key_hold`, if there is one, says more than `held_by`.
-    pub fn new(held_by: &HeldBy, key_hold: Option<&KeyHold>) -> Self {
+    /// The view of what holds a message.
+    pub fn new(held_by: &HeldBy) -> Self {
         let view = |reason, text| Self { reason, dependency: None, message: None, text, key_hold: None };
-        if let Some(hold) = key_hold {
-            let text = format!("its key {} {}", key_text(&hold.key), hold_text(hold));
-            return Self { key_hold: Some(HoldView::new(hold)), ..view("key", text) };
-        }
         match held_by {
             HeldBy::Pause(pause) => view("pause", format!("the queue is paused by {}: {}", pause.author, pause.reason)),
             HeldBy::Limit(limit) => {
@@ -122,6 +117,10 @@ impl HeldByView {
                 Self { message: Some(first.clone()), ..view("group", format!("{first} of its group comes first")) }
             }
             HeldBy::DeadLetter => view("group", "its group waits for a dead letter".to_owned()),
+            HeldBy::Key(hold) => {
+                let text = format!("its key {} {}", key_text(&hold.key), hold_text(hold));
+                Self { key_hold: Some(HoldView::new(hold)), ..view("key", text) }
+            }
             HeldBy::Other => view("other", "a reason that this version does not know".to_owned()),
         }
     }

@@ -5,14 +5,12 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use ticketrail_client::command_line::key_text;
 use ticketrail_client::{
-    DeadLetter, Delivery, EventHeader, FailureRecord, KeyHold, LeaseRecord, Listed, Message, MessageInfo, MessageRetry,
-    Outcome, Report,
+    DeadLetter, Delivery, EventHeader, FailureRecord, LeaseRecord, Message, MessageInfo, MessageRetry, Outcome,
 };
 
 use super::delivery::StepView;
 use super::hold::HeldByView;
 use super::ms;
-use crate::old_names::{self, Renamed};
 use crate::output::{Card, Row, cut, millis, timestamp};
 use crate::parse;
 
@@ -42,7 +40,6 @@ pub struct MessageView {
     reply_to: String,
     group: String,
     priority: u32,
-    #[serde(serialize_with = "old_names::dead_letter")]
     dead_letter: Option<DeadLetterView>,
     /// The event that the message is a copy of.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -238,13 +235,8 @@ impl FailureView {
 }
 
 impl MessageCard {
-    /// The card of a message from a list.
-    pub fn listed(message: Listed<MessageInfo>) -> Self {
-        Self::new(message.info, message.key, message.key_hold.as_ref())
-    }
-
-    /// The card of a message, with its key and what holds that key.
-    pub fn new(info: MessageInfo, key: Option<String>, key_hold: Option<&KeyHold>) -> Self {
+    /// The card of a message.
+    pub fn new(info: MessageInfo) -> Self {
         Self {
             message: MessageView::new(info.message),
             state: info.state.map_or("other", ticketrail_client::MessageState::as_str),
@@ -262,20 +254,11 @@ impl MessageCard {
             dead_letter_queue: info.dead_letter_queue,
             lease: info.lease.map(LeaseView::new),
             saga: info.saga.as_ref().map(StepView::new),
-            held_by: info.held_by.as_ref().map(|held_by| HeldByView::new(held_by, key_hold)),
+            held_by: info.held_by.as_ref().map(HeldByView::new),
             history: info.history.into_iter().map(FailureView::new).collect(),
-            progress: String::new(),
-            stack_trace: String::new(),
-            key,
-        }
-    }
-
-    /// Adds what its workers have reported.
-    pub fn with(self, report: Report) -> Self {
-        Self {
-            progress: String::from_utf8_lossy(&report.progress).into_owned(),
-            stack_trace: report.stack_trace,
-            ..self
+            progress: String::from_utf8_lossy(&info.progress).into_owned(),
+            stack_trace: info.stack_trace,
+            key: info.key,
         }
     }
 }
@@ -289,7 +272,6 @@ impl MessageCard {
 }
 
 impl Row for MessageCard {
-    const OLD_KEYS: Renamed = old_names::MESSAGE;
     const COLUMNS: &'static [&'static str] = &["ID", "STATE", "RECEIVED", "FAILED", "AVAILABLE", "ENQUEUED", "BODY"];
 
     fn cells(&self) -> Vec<String> {
@@ -311,7 +293,6 @@ impl Row for MessageCard {
 pub struct FoundCard(pub(crate) MessageCard);
 
 impl Row for FoundCard {
-    const OLD_KEYS: Renamed = old_names::MESSAGE;
     const COLUMNS: &'static [&'static str] = &["QUEUE", "ID", "STATE", "FAILED", "AVAILABLE", "BODY"];
 
     fn cells(&self) -> Vec<String> {
@@ -350,8 +331,6 @@ fn group(group: &str, position: Option<u64>) -> String {
 }
 
 impl Card for MessageCard {
-    const OLD_KEYS: Renamed = old_names::MESSAGE;
-
     fn fields(&self) -> Vec<(&'static str, String)> {
         let message = &self.message;
         let mut fields = vec![
@@ -493,13 +472,12 @@ pub struct DeadLine {
 
 impl DeadLine {
     /// The line of a dead letter.
-    pub fn new(message: Listed<MessageInfo>) -> Self {
-        Self { card: MessageCard::listed(message) }
+    pub fn new(message: MessageInfo) -> Self {
+        Self { card: MessageCard::new(message) }
     }
 }
 
 impl Row for DeadLine {
-    const OLD_KEYS: Renamed = old_names::MESSAGE;
     const COLUMNS: &'static [&'static str] =
         &["ID", "DIED", "FROM", "REASON", "RECEIVED", "CODE", "LAST FAILURE", "BODY"];
 

@@ -81,7 +81,7 @@ impl Admin {
     /// Shows one key, even if it has no messages and no rule.
     ///
     /// # Errors
-    /// As for [`Admin::describe_queue`].
+    /// As for [`Admin::queue`].
     pub async fn key(&self, queue: &str, key: &str) -> Result<KeyInfo, Error> {
         let mut call = self.list_keys(queue);
         call.request.key = Some(key.to_owned());
@@ -132,7 +132,7 @@ impl ListKeys {
     /// Reads all pages. With [`ListKeys::by_depth`], there is one, of up to 1,000 keys.
     ///
     /// # Errors
-    /// As for [`Admin::describe_queue`].
+    /// As for [`Admin::queue`].
     pub async fn all_pages(self) -> Result<Vec<KeyInfo>, Error> {
         let (mut keys, mut call) = (Vec::new(), self.page_size(1_000));
         loop {

@@ -6,8 +6,7 @@ use ticketrail_proto::methods::admin_service;
 use ticketrail_proto::v1;
 
 use crate::call::Attempt;
-use crate::format::{KEY_OPERATIONS_FORMAT, KEYS_FORMAT};
-use crate::{Admin, Client, Error, wire};
+use crate::{Admin, Error, wire};
 
 /// What one key has instead of its queue's `key_…` settings. An absent field is not overridden. Each field has a method that
 /// sets it.
@@ -83,16 +82,15 @@ impl Admin {
     /// # use ticketrail_client::{KeyRule, QueueConfig};
     /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
     /// let admin = client.admin();
-    /// admin.create_queue_with("labels", QueueConfig::default().key_by("header:seller").key_max_leased(5)).await?;
+    /// admin.create_queue("labels", QueueConfig::default().key_by("header:seller").key_max_leased(5)).await?;
     /// admin.put_key_rule("labels", "acme", KeyRule::default().weight(4).max_leased(20)).await?;
     /// # Ok(())
     /// # }
     /// ```
     ///
     /// # Errors
-    /// [`Reason::Invalid`](crate::Reason::Invalid) if the queue has no keys, or `rule` has no field;
-    /// [`Reason::Upgrading`](crate::Reason::Upgrading) until the cluster's upgrade from 0.2.0 is finalized; otherwise as for
-    /// [`Admin::update_queue_with`].
+    /// [`Reason::Invalid`](crate::Reason::Invalid) if the queue has no keys, or `rule` has no field; otherwise as for
+    /// [`Admin::update_queue`].
     pub async fn put_key_rule(&self, queue: &str, key: &str, rule: KeyRule) -> Result<(), Error> {
         self.change_key_rules(request(queue, key, rule)).await
     }
@@ -109,7 +107,7 @@ impl Admin {
     /// As [`Admin::replace_key_rule`], for up to 500 keys in one change with one audit record. If one is refused, nothing happens.
     ///
     /// # Errors
-    /// As for [`Admin::replace_key_rule`]. More than one key needs format 12.
+    /// As for [`Admin::replace_key_rule`].
     pub async fn replace_key_rules<K: Into<String>>(
         &self,
         queue: &str,
@@ -131,7 +129,7 @@ impl Admin {
     /// key's rule: [`KeyInfo::hold`](crate::KeyInfo::hold) shows it.
     ///
     /// # Errors
-    /// As for [`Admin::put_key_rule`]. It needs format 12.
+    /// As for [`Admin::put_key_rule`].
     pub async fn pause_key_for(&self, queue: &str, key: &str, time: Duration) -> Result<(), Error> {
         let pause = request(queue, key, KeyRule::default().paused(true));
         self.change_key_rules(v1::PutKeyRuleRequest { pause_for: Some(wire::to_duration(time)), ..pause }).await
@@ -148,10 +146,8 @@ impl Admin {
     /// Deletes the rule of a key, which also ends its pause and a worker's hold. Returns whether it had a rule.
     ///
     /// # Errors
-    /// [`Reason::Upgrading`](crate::Reason::Upgrading) until the cluster's upgrade from 0.2.0 is finalized; otherwise as for
-    /// [`Admin::update_queue_with`].
+    /// As for [`Admin::update_queue`].
     pub async fn delete_key_rule(&self, queue: &str, key: &str) -> Result<bool, Error> {
-        self.client().require_format(KEYS_FORMAT, "the rule of a key").await?;
         let make = |attempt: Attempt| v1::DeleteKeyRuleRequest {
             request_id: Some(attempt.id),
             namespace: self.client().namespace().to_owned(),
@@ -163,7 +159,6 @@ impl Admin {
     }
 
     async fn change_key_rules(&self, request: v1::PutKeyRuleRequest) -> Result<(), Error> {
-        check_format(self.client(), &request).await?;
         let make = |attempt: Attempt| v1::PutKeyRuleRequest {
             request_id: Some(attempt.id),
             namespace: self.client().namespace().to_owned(),
@@ -192,14 +187,4 @@ pub(crate) fn replacing<K: Into<String>>(
     let (key, rule) = rules.next()?;
     let more = rules.map(|(key, rule)| v1::KeyRuleChange { key: key.into(), rule: Some(rule.into_wire()) }).collect();
     Some(v1::PutKeyRuleRequest { replace: true, more, ..request(queue, key, rule) })
-}
-
-/// Refuses a request of which an older node would drop a part.
-pub(crate) async fn check_format(client: &Client, request: &v1::PutKeyRuleRequest) -> Result<(), Error> {
-    let (needs, feature) = match (request.pause_for, request.more.is_empty()) {
-        (Some(_), _) => (KEY_OPERATIONS_FORMAT, "pausing a key for a time"),
-        (None, false) => (KEY_OPERATIONS_FORMAT, "a change of several rules"),
-        (None, true) => (KEYS_FORMAT, "the rule of a key"),
-    };
-    client.require_format(needs, feature).await
 }

@@ -92,14 +92,15 @@ async fn the_leader_is_followed_unless_it_cannot_be_reached() {
 }
 
 #[tokio::test]
-async fn a_hint_without_an_id_is_followed_only_to_a_configured_address() {
+async fn a_hint_needs_an_id_and_a_configured_address_needs_no_probe() {
     let routes = routes(&["a:1", "b:2"]);
     name_leader(&routes, "d:4", "");
-    assert_eq!(current(&routes), "http://a:1");
     name_leader(&routes, "b:2", "");
+    assert_eq!((current(&routes).as_str(), probing(&routes).len()), ("http://a:1", 0));
+    name_leader(&routes, "b:2", "ours");
     assert_eq!((current(&routes).as_str(), probing(&routes).len()), ("http://b:2", 0));
     refuse(&routes);
-    name_leader(&routes, "b:2", "");
+    name_leader(&routes, "b:2", "ours");
     assert_eq!(current(&routes), "http://a:1", "it was not reached a moment ago");
 }
 

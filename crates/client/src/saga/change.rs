@@ -12,11 +12,10 @@ use ticketrail_proto::v1::complete_step_request::Outcome;
 use super::start::{StartCall, Started};
 use super::{Phase, Saga};
 use crate::call::Attempt;
-use crate::format::{GIVE_UP_FORMAT, RESTORE_FORMAT};
 use crate::hook::{Operation, Outgoing};
 use crate::queue::Calling;
 use crate::settle::no_outcome;
-use crate::{Client, Error, Position, Reason, Refusal, wire};
+use crate::{Client, Error, Position, Refusal, wire};
 
 impl Saga {
     /// Ends a step that no worker has: a signal arrives, or an operator skips the step. With [`undo`](CompleteCall::undo),
@@ -37,11 +36,11 @@ impl Saga {
     /// ```
     ///
     /// # Errors
-    /// [`Reason::Leased`] while a worker has the step's message;
-    /// [`Reason::TooLate`] if the step has ended in another way, or was skipped: see
+    /// [`Reason::Leased`](crate::Reason::Leased) while a worker has the step's message;
+    /// [`Reason::TooLate`](crate::Reason::TooLate) if the step has ended in another way, or was skipped: see
     /// [`Refusal::saga_phase`] and [`Refusal::saga_status`];
-    /// [`Reason::StepNotWaiting`] for the pivot before it is reached;
-    /// [`Reason::SagaNotFound`]; otherwise as for every change.
+    /// [`Reason::StepNotWaiting`](crate::Reason::StepNotWaiting) for the pivot before it is reached;
+    /// [`Reason::SagaNotFound`](crate::Reason::SagaNotFound); otherwise as for every change.
     pub fn complete(&self, id: impl Into<String>, step: impl Into<String>) -> CompleteCall {
         let request = v1::CompleteStepRequest {
             saga: Some(self.key(id)),
@@ -65,8 +64,8 @@ impl Saga {
     /// ```
     ///
     /// # Errors
-    /// [`Reason::StepNotWaiting`] if the step is not stuck; [`Reason::PermissionDenied`] without the permission `operate`;
-    /// otherwise as for every change. A cluster below format 11 checks neither, and takes this for a plain failure of the step.
+    /// [`Reason::StepNotWaiting`](crate::Reason::StepNotWaiting) if the step is not stuck;
+    /// [`Reason::PermissionDenied`](crate::Reason::PermissionDenied) without the permission `operate`; otherwise as for every change.
     pub fn give_up(&self, id: impl Into<String>, step: impl Into<String>, reason: impl Into<String>) -> CompleteCall {
         let reason = reason.into();
         self.complete(id, step).failure("GIVEN_UP", &reason).reason(reason).set(|request| request.give_up = true)
@@ -75,7 +74,7 @@ impl Saga {
     /// Sends a stuck step again, under its old idempotency key, or ends its backoff. While the saga compensates, this is
     /// the undo of the step. `reason` is for the saga's events; at most 512 bytes.
     ///
-    /// If the step is [stuck after a restore](super::StepDetails::restored), its whole saga continues, with a full new deadline.
+    /// If the step is [stuck after a restore](super::StepStatus::restored), its whole saga continues, with a full new deadline.
     ///
     /// ```no_run
     /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
@@ -85,7 +84,7 @@ impl Saga {
     /// ```
     ///
     /// # Errors
-    /// [`Reason::StepNotWaiting`] if the step is neither stuck nor in backoff; otherwise as for
+    /// [`Reason::StepNotWaiting`](crate::Reason::StepNotWaiting) if the step is neither stuck nor in backoff; otherwise as for
     /// every change.
     pub fn retry(&self, id: impl Into<String>, step: impl Into<String>, reason: impl Into<String>) -> RetryCall {
         let request = v1::RetryStepRequest {
@@ -101,7 +100,7 @@ impl Saga {
     /// Cancels a saga: its steps are undone. An id that is not known yet is recorded, and a later start with it does
     /// nothing. `reason` is for the saga's events; at most 512 bytes.
     ///
-    /// A saga that a restore has [marked](super::SagaDetails::marked) is not undone. It gets stuck, and its [`Cancelled::phase`] is
+    /// A saga that a restore has [marked](super::SagaInfo::marked) is not undone. It gets stuck, and its [`Cancelled::phase`] is
     /// [`Phase::Running`]: see [`CancelCall::force`].
     ///
     /// ```no_run
@@ -112,8 +111,8 @@ impl Saga {
     /// ```
     ///
     /// # Errors
-    /// [`Reason::TooLate`] once a worker has had the pivot, or the saga has succeeded;
-    /// [`Reason::SagaDefinitionNotFound`] if the definition is not stored; otherwise as for
+    /// [`Reason::TooLate`](crate::Reason::TooLate) once a worker has had the pivot, or the saga has succeeded;
+    /// [`Reason::SagaDefinitionNotFound`](crate::Reason::SagaDefinitionNotFound) if the definition is not stored; otherwise as for
     /// every change.
     pub fn cancel(&self, id: impl Into<String>, reason: impl Into<String>) -> CancelCall {
         let request = v1::CancelSagaRequest {
@@ -162,7 +161,7 @@ impl CompleteCall {
         self.set(|request| request.outcome = Some(Outcome::Failure(failure)))
     }
 
-    /// It is the undo of the step that has ended, not the step. [`Reason::StepNotWaiting`] if
+    /// It is the undo of the step that has ended, not the step. [`Reason::StepNotWaiting`](crate::Reason::StepNotWaiting) if
     /// the saga does not compensate.
     pub fn undo(self) -> Self {
         self.set(|request| request.undo = true)
@@ -180,14 +179,7 @@ impl IntoFuture for CompleteCall {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let mut request = self.request?;
-            if request.give_up {
-                match self.client.require_format(GIVE_UP_FORMAT, "`give_up`").await {
-                    // In older formats, every failure of a stuck step gives it up.
-                    Err(error) if error.reason() == Some(&Reason::Upgrading) => request.give_up = false,
-                    checked => checked?,
-                }
-            }
+            let request = self.request?;
             let make = |attempt: Attempt| v1::CompleteStepRequest {
                 request_id: Some(attempt.id),
                 fences: self.client.fences(),
@@ -241,9 +233,9 @@ pub struct CancelCall {
 }
 
 impl CancelCall {
-    /// Undoes the saga even if a restore has [marked](super::SagaDetails::marked) it. Make sure first that its pivot did not run after
+    /// Undoes the saga even if a restore has [marked](super::SagaInfo::marked) it. Make sure first that its pivot did not run after
     /// the restored moment. Only the steps that it has reached are undone, and the items of its lists. This needs the permission
-    /// `operate`, and format 11.
+    /// `operate`.
     ///
     /// ```no_run
     /// # async fn example(client: ticketrail_client::Client) -> Result<(), ticketrail_client::Error> {
@@ -263,9 +255,6 @@ impl IntoFuture for CancelCall {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            if self.request.force {
-                self.client.require_format(RESTORE_FORMAT, "a cancel by force").await?;
-            }
             let make = |attempt: Attempt| v1::CancelSagaRequest {
                 request_id: Some(attempt.id),
                 fences: self.client.fences(),

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use ticketrail_proto::v1;
 
-use crate::format::{KEYS_FORMAT, ORDERS_FORMAT, PAYLOAD_SEARCH_FORMAT};
-use crate::{Client, Error, wire};
+use crate::wire;
 
 /// The definition of a saga: its steps, and what happens if one fails. Store it with
 /// [`Admin::put_saga_definition`](crate::Admin::put_saga_definition).
@@ -97,7 +96,7 @@ impl Definition {
 
     /// Adds a path in the input or in the output of an outer step, at most 16. It gives a search key as soon as it can be read: a
     /// string or an integer, or each element of a list of those. Any other value gives a [`SearchGap`](super::SearchGap), and never
-    /// fails the saga. It needs format 12.
+    /// fails the saga.
     ///
     /// ```
     /// # use ticketrail_client::saga::Definition;
@@ -108,42 +107,10 @@ impl Definition {
         self
     }
 
-    /// Refuses a definition of which an older node would store only a part.
-    pub(crate) async fn check_format(&self, client: &Client) -> Result<(), Error> {
-        if !self.wire.search.is_empty() {
-            return client.require_format(PAYLOAD_SEARCH_FORMAT, "a definition with `search`").await;
-        }
-        if self.wire.steps.iter().any(has_key) {
-            return client.require_format(KEYS_FORMAT, "a definition with `key`").await;
-        }
-        let events = self.wire.events.as_ref().map(|_| "events");
-        match self.wire.steps.iter().find_map(newer_field).or(events) {
-            Some(field) => client.require_format(ORDERS_FORMAT, &format!("a definition with `{field}`")).await,
-            None => Ok(()),
-        }
-    }
-
     /// The definition as protobuf, for tools that read or write definitions.
     pub fn into_proto(self) -> v1::SagaDefinition {
         self.wire
     }
-}
-
-fn has_key(step: &v1::SagaStep) -> bool {
-    !step.key.is_empty() || step.steps.iter().any(has_key)
-}
-
-/// A field of this step that needs [`ORDERS_FORMAT`].
-fn newer_field(step: &v1::SagaStep) -> Option<&'static str> {
-    let fields = [
-        ("when", step.when.is_empty()),
-        ("each", step.each.is_empty()),
-        ("steps", step.steps.is_empty()),
-        ("wait_until", step.wait_until.is_empty()),
-        ("done_on", step.done_on.is_empty()),
-        ("fail_on", step.fail_on.is_empty()),
-    ];
-    fields.into_iter().find_map(|(name, is_empty)| (!is_empty).then_some(name))
 }
 
 impl From<v1::SagaDefinition> for Definition {

@@ -74,10 +74,8 @@ impl Admin {
     /// # Errors
     /// [`Reason::Invalid`](crate::Reason::Invalid) if the steps do not fit together: the text says what to change.
     /// [`Reason::SagasFull`](crate::Reason::SagasFull) if there are too many definitions, or versions of this one.
-    /// [`Reason::Upgrading`](crate::Reason::Upgrading) if it has conditions, items, events or `search`, and the cluster's upgrade to a
-    /// version that knows them is not finalized. Otherwise as for every change.
+    /// Otherwise as for every change.
     pub async fn put_saga_definition(&self, definition: Definition) -> Result<StoredDefinition, Error> {
-        definition.check_format(self.client()).await?;
         let definition = definition.into_proto();
         let make = |attempt: Attempt| put(self.client(), definition.clone(), Some(attempt.id));
         let read = |response: v1::PutSagaDefinitionResponse| {
@@ -200,7 +198,6 @@ impl Validate<'_> {
     /// # Errors
     /// As that call.
     pub async fn put_saga_definition(&self, definition: Definition) -> Result<(), Error> {
-        definition.check_format(self.client()).await?;
         let request =
             v1::PutSagaDefinitionRequest { validate_only: true, ..put(self.client(), definition.into_proto(), None) };
         self.client().reading().read(|| request.clone(), saga_service::PUT_SAGA_DEFINITION).await.map(drop)

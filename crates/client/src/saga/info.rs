@@ -1,14 +1,16 @@
 //! Where a saga is.
 
+use std::collections::BTreeMap;
 use std::future::IntoFuture;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use bytes::Bytes;
+use ticketrail_proto::methods::saga_service;
 use ticketrail_proto::v1;
 
-use super::{Saga, SagaKey};
+use super::{Saga, SagaKey, StepStatus};
 use crate::queue::Calling;
-use crate::{Client, Error, FailureRecord, LeaseRecord, wire};
+use crate::{Client, Error, wire};
 
 impl Saga {
     /// Shows where a saga is, since when, what it waits for, and its last 64 events.
@@ -45,6 +47,10 @@ impl GetCall {
     pub fn with_payloads(mut self) -> Self {
         self.request.with_payloads = true;
         self
+    }
+
+    pub(super) async fn response(&self) -> Result<v1::GetSagaResponse, Error> {
+        self.client.reading().read(|| self.request.clone(), saga_service::GET_SAGA).await
     }
 
     pub(super) async fn call(&self) -> Result<SagaInfo, Error> {
@@ -122,6 +128,7 @@ impl Phase {
 
 /// Where a saga is.
 #[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
 pub struct SagaInfo {
     /// Its identity.
     pub key: SagaKey,
@@ -137,11 +144,11 @@ pub struct SagaInfo {
     pub phase_since: SystemTime,
     /// When it is cancelled if it has not reached its pivot. `None`: the pivot has begun, or the saga has ended.
     pub deadline: Option<SystemTime>,
-    /// The search keys of its start. See also [`SagaDetails::payload_search_keys`](super::SagaDetails::payload_search_keys).
+    /// The search keys of its start. See also [`SagaInfo::payload_search_keys`].
     pub search_keys: Vec<String>,
     /// Whether it is a shadow.
     pub shadow: bool,
-    /// Its steps, in the order of the definition. A list of sagas leaves them out.
+    /// Its steps, in the order of the definition, without inner steps. A list of sagas leaves them out.
     pub steps: Vec<StepStatus>,
     /// Its last 64 events, oldest first. A list of sagas leaves them out.
     pub events: Vec<SagaEvent>,
@@ -157,6 +164,28 @@ pub struct SagaInfo {
     pub owner: String,
     /// How many steps a person has given up: their work, or their undo, was never done.
     pub given_up: u32,
+    /// The priority of its messages.
+    pub priority: u8,
+    /// The headers of its messages; empty without [`GetCall::with_payloads`].
+    pub headers: BTreeMap<String, String>,
+    /// Whether a step or an undo has failed 5 times or more, and is not stuck yet.
+    pub failing: bool,
+    /// Up to 4 of its open steps, those that are stuck or failing first. A list of sagas has them too.
+    pub current: Vec<StepStatus>,
+    /// Why it is being undone, or was. `None`: it is not, or it began to compensate before format 11.
+    pub failure: Option<SagaFailure>,
+    /// Whether a restore has marked it, and its pivot is not done. It may have gone further, or been undone, after the
+    /// restored moment. So it goes on, or is undone, only on proof from its workers, and otherwise gets stuck with the code
+    /// `RESTORED`.
+    pub marked: bool,
+    /// Why a marked saga is halted: `deadline`, `cancelled`, `failure`, `unproven`, `migrated` or `undone`. No step starts until an operator
+    /// [retries](super::Saga::retry) it or [cancels it by force](super::CancelCall::force).
+    pub halted_by: Option<String>,
+    /// The keys that the [`search`](super::Definition::search) of its definition has given; empty without
+    /// [`GetCall::with_payloads`].
+    pub payload_search_keys: Vec<String>,
+    /// The paths of that `search` that gave no key, or not all of their keys. A list of sagas leaves them out.
+    pub search_gaps: Vec<SearchGap>,
 }
 
 impl SagaInfo {
@@ -165,9 +194,10 @@ impl SagaInfo {
         self.phase.is_final()
     }
 
-    /// The step with this name.
+    /// The step with this name, or the open step of an item, such as `reserve[3]`.
     pub fn step(&self, name: &str) -> Option<&StepStatus> {
-        self.steps.iter().find(|step| step.name == name)
+        let inner = self.steps.iter().flat_map(|step| &step.items).flat_map(|items| &items.open);
+        self.steps.iter().chain(inner).find(|step| step.name == name)
     }
 
     pub(crate) fn from_wire(saga: v1::Saga) -> Self {
@@ -182,7 +212,7 @@ impl SagaInfo {
             deadline: wire::maybe_time(saga.deadline),
             search_keys: saga.search_keys,
             shadow: saga.shadow,
-            steps: saga.steps.into_iter().map(StepStatus::from_wire).collect(),
+            steps: StepStatus::all(saga.steps),
             events: saga.events.into_iter().map(SagaEvent::from_wire).collect(),
             events_dropped: saga.events_dropped,
             input: saga.input,
@@ -190,120 +220,52 @@ impl SagaInfo {
             input_bytes: saga.input_bytes,
             owner: saga.owner,
             given_up: saga.given_up,
+            priority: saga.priority.map_or(4, |priority| u8::try_from(priority).unwrap_or(u8::MAX)),
+            headers: saga.headers,
+            failing: saga.failing,
+            current: StepStatus::all(saga.current),
+            failure: saga.failure.map(|v1::SagaFailure { step, code, text }| SagaFailure { step, code, text }),
+            marked: saga.marked,
+            halted_by: wire::maybe_text(saga.halted_by),
+            payload_search_keys: saga.payload_search_keys,
+            search_gaps: saga.search_gaps.into_iter().map(SearchGap::from_wire).collect(),
         }
     }
 }
 
-/// The state of a step.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum StepState {
-    /// It is not reached yet, or never was.
-    Pending,
-    /// Its message is out, or its signal is awaited.
-    Live,
-    /// It is done.
-    Done,
-    /// It failed or was [cancelled](super::StepDetails::cancelled), and certainly had no effect.
-    Failed,
-    /// It ended without an answer: it may have had an effect.
-    Unknown,
-    /// Its undo is out.
-    Undoing,
-    /// It is undone.
-    Undone,
-    /// It needs a person: see [`Saga::retry`] and [`Saga::complete`].
-    Stuck,
-    /// It was stuck, and a person has given it up: a step after the pivot, or an undo.
-    GivenUp,
-    /// It was [skipped](super::StepDetails::skipped), or has a state that this version does not know.
-    Other,
-}
-
-impl StepState {
-    /// The state's name.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            StepState::Pending => "pending",
-            StepState::Live => "live",
-            StepState::Done => "done",
-            StepState::Failed => "failed",
-            StepState::Unknown => "unknown",
-            StepState::Undoing => "undoing",
-            StepState::Undone => "undone",
-            StepState::Stuck => "stuck",
-            StepState::GivenUp => "given_up",
-            StepState::Other => "other",
-        }
-    }
-
-    fn from_wire(state: v1::SagaStepState) -> Self {
-        match state {
-            v1::SagaStepState::Unspecified => StepState::Other,
-            v1::SagaStepState::Skipped => StepState::Other,
-            v1::SagaStepState::Cancelled => StepState::Failed,
-            v1::SagaStepState::Pending => StepState::Pending,
-            v1::SagaStepState::Live => StepState::Live,
-            v1::SagaStepState::Done => StepState::Done,
-            v1::SagaStepState::Failed => StepState::Failed,
-            v1::SagaStepState::Unknown => StepState::Unknown,
-            v1::SagaStepState::Undoing => StepState::Undoing,
-            v1::SagaStepState::Undone => StepState::Undone,
-            v1::SagaStepState::Stuck => StepState::Stuck,
-            v1::SagaStepState::GivenUp => StepState::GivenUp,
-        }
+/// A running saga without a name or steps, for tests of code that shows sagas.
+impl Default for SagaInfo {
+    fn default() -> Self {
+        Self { phase: Phase::Running, ..Self::from_wire(v1::Saga::default()) }
     }
 }
 
-/// Where a step is.
+/// A path of a definition's [`search`](super::Definition::search) that gave no key, or not all of its keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StepStatus {
-    /// Its name.
-    pub name: String,
-    /// Its state.
-    pub state: StepState,
-    /// Since when. `None`: it is not reached, it was taken away when the saga turned round, or its event is not kept any more.
-    pub since: Option<SystemTime>,
-    /// The queue of its live message, or of that of its undo; empty if it waits for a signal.
-    pub queue: String,
-    /// The id of its live message; empty: it has none.
-    pub message_id: String,
-    /// How long its window still lasts. The window stands still while the cluster can commit nothing.
-    pub window_remaining: Option<Duration>,
-    /// Its output; empty without [`GetCall::with_payloads`].
-    pub output: Bytes,
-    /// When its pause is over; only if it waits for a time.
-    pub wait_until: Option<SystemTime>,
-    /// How many attempts of its live message have failed.
-    pub failures: u64,
-    /// The last of them.
-    pub last_failure: Option<FailureRecord>,
-    /// When its next attempt can begin; only if its live message waits for that.
-    pub next_attempt_at: Option<SystemTime>,
-    /// The lease of its live message; only if a worker has it.
-    pub lease: Option<LeaseRecord>,
-    /// The size of its output; 0: it has none.
-    pub output_bytes: u64,
+#[non_exhaustive]
+pub struct SearchGap {
+    /// The path.
+    pub path: String,
+    /// Why, such as `it is a boolean`. It never quotes the value.
+    pub reason: String,
 }
 
-impl StepStatus {
-    pub(super) fn from_wire(step: v1::SagaStepStatus) -> Self {
-        let state = StepState::from_wire(step.state());
-        Self {
-            name: step.name,
-            state,
-            since: wire::maybe_time(step.since),
-            queue: step.queue,
-            message_id: step.message_id,
-            window_remaining: step.window_remaining.and_then(wire::duration),
-            output: step.output,
-            wait_until: wire::maybe_time(step.wait_until),
-            failures: step.failures,
-            last_failure: step.last_failure.map(FailureRecord::from_wire),
-            next_attempt_at: wire::maybe_time(step.next_attempt_at),
-            lease: step.lease.map(LeaseRecord::from_wire),
-            output_bytes: step.output_bytes,
-        }
+impl SearchGap {
+    fn from_wire(gap: v1::SagaSearchGap) -> Self {
+        Self { path: gap.path, reason: gap.reason }
     }
+}
+
+/// What has made a saga compensate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SagaFailure {
+    /// The step that failed; empty: the saga was cancelled, or its deadline passed.
+    pub step: String,
+    /// The code of the step's failure, such as the handler's, or `window`. Without a step: `cancelled` or `deadline`.
+    pub code: String,
+    /// The text of that failure, or the reason of the cancel.
+    pub text: String,
 }
 
 /// One event of a saga.

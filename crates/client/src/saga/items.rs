@@ -2,7 +2,7 @@
 
 use std::future::IntoFuture;
 
-use super::{GetCall, Saga, StepDetails};
+use super::{GetCall, Saga, StepStatus};
 use crate::Error;
 use crate::queue::Calling;
 
@@ -16,7 +16,7 @@ impl Saga {
     /// while let Some(index) = next {
     ///     let page = client.saga("order").items("o-7001", "lines").from_index(index).with_payloads().await?;
     ///     for step in page.items.iter().flat_map(|item| &item.steps) {
-    ///         println!("{} {} {:?}", step.name, step.state_name(), step.output);
+    ///         println!("{} {} {:?}", step.name, step.state.as_str(), step.output);
     ///     }
     ///     next = page.next;
     /// }
@@ -68,7 +68,7 @@ impl IntoFuture for ItemsCall {
         Box::pin(async move {
             let page = self.get.response().await?;
             let items =
-                page.items.into_iter().map(|item| Item { index: item.index, steps: StepDetails::all(item.steps) });
+                page.items.into_iter().map(|item| Item { index: item.index, steps: StepStatus::all(item.steps) });
             Ok(ItemPage { items: items.collect(), next: page.next_item })
         })
     }
@@ -91,5 +91,5 @@ pub struct Item {
     /// Its index in the list, from 0.
     pub index: u32,
     /// Its steps, in the order of the definition, with names such as `reserve[3]`.
-    pub steps: Vec<StepDetails>,
+    pub steps: Vec<StepStatus>,
 }

@@ -3,6 +3,7 @@
 use std::future::IntoFuture;
 use std::time::Duration;
 
+use ticketrail_proto::methods::saga_service;
 use ticketrail_proto::v1;
 
 use super::{Phase, Saga, SagaInfo};
@@ -37,8 +38,8 @@ impl Saga {
 #[derive(Debug, Clone)]
 #[must_use = "nothing is asked until it is awaited"]
 pub struct ListCall {
-    pub(super) client: Client,
-    pub(super) request: v1::ListSagasRequest,
+    client: Client,
+    request: v1::ListSagasRequest,
 }
 
 impl ListCall {
@@ -74,8 +75,7 @@ impl ListCall {
     }
 
     /// Begins with the saga that entered its phase last, over all phases; with a search key, with the one that started last. A
-    /// saga that enters another phase meanwhile moves to the top, so later pages do not have it. A server of version 0.1 ignores
-    /// this.
+    /// saga that enters another phase meanwhile moves to the top, so later pages do not have it.
     pub fn newest_first(mut self) -> Self {
         self.request.newest_first = true;
         self
@@ -112,7 +112,7 @@ impl IntoFuture for ListCall {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let page = self.response().await?;
+            let page = self.client.reading().read(|| self.request.clone(), saga_service::LIST_SAGAS).await?;
             let sagas = page.sagas.into_iter().map(SagaInfo::from_wire).collect();
             Ok(SagaPage { sagas, next: wire::maybe_text(page.next_page_token) })
         })
@@ -121,8 +121,9 @@ impl IntoFuture for ListCall {
 
 /// A page of sagas.
 #[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
 pub struct SagaPage {
-    /// The sagas, without steps, events and payloads.
+    /// The sagas, with their [current steps](SagaInfo::current), but without other steps, events and payloads.
     pub sagas: Vec<SagaInfo>,
     /// The token of the next page, for [`ListCall::after`]. `None`: this is the last page.
     pub next: Option<String>,

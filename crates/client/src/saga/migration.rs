@@ -8,7 +8,6 @@ use ticketrail_proto::v1;
 
 use super::Phase;
 use crate::call::Attempt;
-use crate::format::MIGRATIONS_FORMAT;
 use crate::{Admin, Client, Error};
 
 /// The pause after each request. It is longer than a request, so that few calls of other clients meet one.
@@ -148,7 +147,6 @@ impl Admin {
     /// # Errors
     /// As for [`migrate_sagas`](Admin::migrate_sagas).
     pub async fn announce_migration(&self, migration: &Migration) -> Result<MigrationAnnounced, Error> {
-        self.client().require_format(MIGRATIONS_FORMAT, "a migration of sagas").await?;
         let response = migration.call(self.client(), &[]).await?;
         Ok(MigrationAnnounced {
             recently_restored: response.recently_restored,
@@ -179,7 +177,7 @@ impl Admin {
     /// # Errors
     /// [`Reason::SagaDefinitionNotFound`](crate::Reason::SagaDefinitionNotFound);
     /// [`Reason::Invalid`](crate::Reason::Invalid) if the version is not stored, or an id is malformed;
-    /// [`Reason::Upgrading`](crate::Reason::Upgrading) if the cluster is below format 12; otherwise as for every change.
+    /// As for every change.
     ///
     /// An error is about one batch: the sagas of earlier batches have moved. It is safe to call again with the same ids, because a
     /// saga that has the version is a [duplicate](MigrationOutcome::Duplicate).
@@ -189,7 +187,6 @@ impl Admin {
         ids: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<Vec<SagaMigration>, Error> {
         let ids: Vec<String> = ids.into_iter().map(Into::into).collect();
-        self.client().require_format(MIGRATIONS_FORMAT, "a migration of sagas").await?;
         let mut results = Vec::with_capacity(ids.len());
         let size = if migration.request.dry_run { Migration::BATCH } else { Migration::MOVE_BATCH };
         while results.len() < ids.len() {
@@ -227,7 +224,7 @@ pub struct SagaMigration {
     pub started_undos: Vec<String>,
     /// The steps whose waiting message, or that of their undo, has moved to another queue.
     pub moved_steps: Vec<String>,
-    /// Whether a restore has marked the saga, and it is [halted](super::SagaDetails::halted_by) afterwards.
+    /// Whether a restore has marked the saga, and it is [halted](super::SagaInfo::halted_by) afterwards.
     pub halted: bool,
     /// The undos that the target version would have sent, and that the saga will not. For one that does not move,
     /// only a dry run has them.

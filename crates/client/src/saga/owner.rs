@@ -17,7 +17,7 @@ const SKEW_MS: u64 = 3_600_000;
 const REUSED: &str = "expected the input of the earlier saga with this id, which this one may repeat, but it has another; \
                       if it is a new saga, start it with another id";
 
-/// What a delivery says about the past of its saga. A server before 0.4.0 says nothing.
+/// What a delivery says about the past of its saga.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct SagaTimes {
     pub(super) started_at: Option<SystemTime>,

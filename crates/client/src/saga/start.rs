@@ -6,11 +6,10 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use serde::Serialize;
 use ticketrail_proto::methods::saga_service;
-use ticketrail_proto::{metadata, v1};
+use ticketrail_proto::v1;
 
 use super::{Phase, Saga};
 use crate::call::Attempt;
-use crate::format::ORDERS_FORMAT;
 use crate::hook::{self, Operation, Outgoing};
 use crate::queue::Calling;
 use crate::retry::Attempts;
@@ -120,15 +119,6 @@ impl StartCall {
     }
 }
 
-/// Refuses a start of which an older node would drop a part. The trace context may be dropped: no order must fail for its trace.
-pub(crate) async fn check_format(client: &Client, start: &v1::StartSagaRequest) -> Result<(), Error> {
-    let has_headers = start.headers.keys().any(|name| !metadata::TRACE_CONTEXT.contains(&name.as_str()));
-    if has_headers || start.priority.is_some() {
-        client.require_format(ORDERS_FORMAT, "a start with headers or a priority").await?;
-    }
-    Ok(())
-}
-
 impl IntoFuture for StartCall {
     type Output = Result<Started, Error>;
     type IntoFuture = Calling<Started>;
@@ -142,7 +132,6 @@ impl IntoFuture for StartCall {
             let call = move |headers| async move {
                 let mut request = self.into_wire()?;
                 hook::add(&mut request.headers, &headers);
-                check_format(client, &request).await?;
                 let definition = request.saga.as_ref().map(|saga| saga.definition.clone()).unwrap_or_default();
                 sharing::send(client, &definition, request, |request, attempts| alone(client, request, attempts)).await
             };

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{SagaDetails, StepState};
+use super::{SagaInfo, StepState};
 
 /// The type of the event with which a step begins.
 const STARTED: &str = "step_started";
@@ -21,7 +21,7 @@ pub struct Unreached {
 
 impl Unreached {
     /// Those of one saga. `is_list` answers for the steps that have an undo, or an inner step with one.
-    pub fn of(saga: &SagaDetails, is_list: impl Fn(&str) -> Option<bool>) -> Self {
+    pub fn of(saga: &SagaInfo, is_list: impl Fn(&str) -> Option<bool>) -> Self {
         let has_cause_undone = saga.halted_by.as_deref() == Some("undone");
         let mut found = Self::default();
         for step in saga.steps.iter().filter(|_| saga.marked) {

@@ -7,7 +7,7 @@ use ticketrail_proto::methods::saga_service;
 use ticketrail_proto::v1;
 
 use super::{Phase, Saga, SagaInfo, StepState};
-use crate::pace::Pace;
+use crate::long_wait::LongWait;
 use crate::queue::Calling;
 use crate::{Error, wire};
 
@@ -73,11 +73,11 @@ impl WaitCall {
     }
 
     async fn call(self) -> Result<Option<SagaInfo>, Error> {
-        let mut pace = Pace::begin(self.timeout);
+        let wait = LongWait::begin(self.timeout);
         let mut awaited = None;
         let mut while_status = self.while_status.clone();
         // The first look says which version of the definition explains the awaited status.
-        let mut hold = if self.status.is_some() { Duration::ZERO } else { pace.hold() };
+        let mut hold = if self.status.is_some() { Duration::ZERO } else { wait.hold() };
         loop {
             let saga = self.look(hold, while_status.as_deref()).await?;
             if saga.is_finished() || self.while_status.as_ref().is_some_and(|status| saga.status != *status) {
@@ -90,17 +90,14 @@ impl WaitCall {
                 if saga.status == *status || awaited.as_ref().is_some_and(|awaited| awaited.is_over(&saga)) {
                     return Ok(Some(saga));
                 }
-                // A new status is news from the server, not an answer that came too early.
-                if while_status.replace(saga.status.clone()).is_none_or(|before| before != saga.status) {
-                    pace.had_news();
-                }
+                while_status = Some(saga.status);
             }
-            if !pace.goes_on().await {
+            if wait.is_over() {
                 return Ok(None);
             }
             hold = match awaited {
-                Some(Awaited::Steps(_)) => pace.hold().min(HOLD_FOR_A_STEP),
-                Some(Awaited::Failure) | None => pace.hold(),
+                Some(Awaited::Steps(_)) => wait.hold().min(HOLD_FOR_A_STEP),
+                Some(Awaited::Failure) | None => wait.hold(),
             };
         }
     }

@@ -36,7 +36,7 @@ fn text(token: &Token) -> String {
 
 #[tokio::test]
 async fn a_source_that_hangs_is_called_once_and_the_last_token_serves() {
-    let (token, _answer, requests) = scripted(Origin::Function);
+    let (token, _answer, requests) = scripted(Origin::Provider);
     for _ in 0..3 {
         token.lock().asked_at = retry::now().checked_sub(FRESH_FOR);
         assert_eq!(text(&token), "old");
@@ -60,7 +60,7 @@ async fn refusals_share_one_renewal_and_a_provider_hears_which_token_was_refused
 
 #[tokio::test]
 async fn a_source_that_has_panicked_is_called_again() {
-    let (token, answer, _requests) = scripted(Origin::Function);
+    let (token, answer, _requests) = scripted(Origin::Provider);
     answer.send("panic").expect("room");
     assert!(matches!(renewed(&token, refusal()).await, Renewal::Late(why) if why.contains("panicked")));
     answer.send("new").expect("room");
@@ -69,7 +69,7 @@ async fn a_source_that_has_panicked_is_called_again() {
 
 #[tokio::test]
 async fn the_accepted_token_stands_in_for_one_that_cannot_be_verified() {
-    let (token, _answer, _requests) = scripted(Origin::Function);
+    let (token, _answer, _requests) = scripted(Origin::Provider);
     assert!(!token.may_recover());
     token.accept(token.current().expect("a value"));
     assert!(token.may_recover());

@@ -7,9 +7,7 @@ use ticketrail_proto::v1::planned_change::Request;
 
 use crate::key::rule;
 use crate::saga::Definition;
-use crate::{
-    Client, DependencySettings, Error, EventFilter, KeyRule, OnFull, PutSchedule, QueueConfig, Retention, wire,
-};
+use crate::{DependencySettings, EventFilter, KeyRule, OnFull, PutSchedule, QueueConfig, Retention, wire};
 
 /// Changes to the configuration of one namespace, in order, for [`Validate::plan`](crate::Validate::plan). Each method adds what
 /// the call of that name would do.
@@ -17,7 +15,7 @@ use crate::{
 /// ```no_run
 /// # use ticketrail_client::{Client, EventFilter, OnFull, Plan, QueueConfig};
 /// # async fn example(client: Client) -> Result<(), ticketrail_client::Error> {
-/// let plan = Plan::default().create_queue_with("mail", QueueConfig::default());
+/// let plan = Plan::default().create_queue("mail", QueueConfig::default());
 /// let plan = plan.subscribe("order-events", "mail", EventFilter::default(), OnFull::Grow);
 /// assert!(client.admin().validate().plan(plan).await?.is_empty());
 /// # Ok(())
@@ -36,37 +34,20 @@ impl Plan {
         self
     }
 
-    /// Refuses a plan of which an older node would check only a part.
-    pub(super) async fn check_format(&self, client: &Client) -> Result<(), Error> {
-        for request in self.changes.iter().filter_map(|change| change.request.as_ref()) {
-            if let Request::PutSagaDefinition(put) = request {
-                Definition::from(put.definition.clone().unwrap_or_default()).check_format(client).await?;
-            } else if let Request::CreateQueue(v1::CreateQueueRequest { settings, .. })
-            | Request::UpdateQueue(v1::UpdateQueueRequest { settings, .. })
-            | Request::SetNamespace(v1::SetNamespaceRequest { defaults: settings, .. }) = request
-            {
-                QueueConfig::from_wire(settings.clone().unwrap_or_default()).check_format(client).await?;
-            } else if let Request::PutKeyRule(put) = request {
-                rule::check_format(client, put).await?;
-            }
-        }
-        Ok(())
-    }
-
     /// Sets the defaults of the namespace.
-    pub fn set_namespace_with(self, defaults: QueueConfig, auto_create: bool) -> Self {
+    pub fn set_namespace(self, defaults: QueueConfig, auto_create: bool) -> Self {
         let (defaults, auto_create) = (Some(defaults.into_wire()), Some(auto_create));
         self.with(Request::SetNamespace(v1::SetNamespaceRequest { defaults, auto_create, ..Default::default() }))
     }
 
     /// Creates a queue.
-    pub fn create_queue_with(self, queue: impl Into<String>, settings: QueueConfig) -> Self {
+    pub fn create_queue(self, queue: impl Into<String>, settings: QueueConfig) -> Self {
         let (queue, settings) = (queue.into(), Some(settings.into_wire()));
         self.with(Request::CreateQueue(v1::CreateQueueRequest { queue, settings, ..Default::default() }))
     }
 
     /// Changes a queue.
-    pub fn update_queue_with(self, queue: impl Into<String>, settings: QueueConfig) -> Self {
+    pub fn update_queue(self, queue: impl Into<String>, settings: QueueConfig) -> Self {
         let (queue, settings) = (queue.into(), Some(settings.into_wire()));
         self.with(Request::UpdateQueue(v1::UpdateQueueRequest { queue, settings, ..Default::default() }))
     }

@@ -23,7 +23,7 @@ const IN_FLIGHT: usize = 4;
 /// The least time for the answer to an extension.
 const PATIENCE_LEAST: Duration = Duration::from_secs(1);
 /// A single bad item can make the server refuse its whole request for one of these reasons.
-const OF_ONE_ITEM: &[Reason] = &[Reason::Invalid, Reason::PermissionDenied, Reason::Upgrading, Reason::DiskLow];
+const OF_ONE_ITEM: &[Reason] = &[Reason::Invalid, Reason::PermissionDenied, Reason::DiskLow];
 
 /// The result of each item of a request.
 type Results<T> = Result<Vec<Result<T, Refusal>>, Error>;
@@ -154,7 +154,7 @@ async fn deliver<T: Item>(client: Client, list: Vec<Asked<T>>, place: OwnedSemap
                     parts.spawn(send(client.clone(), hasty.clone(), half));
                 }
             }
-            Err(alone) if matches!(error.reason(), Some(Reason::Upgrading | Reason::DiskLow)) => {
+            Err(alone) if error.reason() == Some(&Reason::DiskLow) => {
                 let waiting = send(client.clone(), attempts.clone(), alone);
                 parts.spawn(async move {
                     let (alone, error) = waiting.await?;

@@ -22,7 +22,6 @@ use super::{OUTPUT, Output, Task, TaskContext, TaskError, failure};
 use crate::error::{Error, Reason};
 use crate::outage::Report;
 use crate::receive::Delivery;
-use crate::settle::settle_one;
 use crate::{Commit, Settled, Settlement};
 
 /// How a delivery ended.
@@ -313,25 +312,10 @@ impl<'a> Job<'a> {
         }
     }
 
-    /// The same in a request of its own, because the server may refuse the whole request for it.
-    async fn settle_alone(&mut self, settlement: Settlement) -> Result<Settled, Error> {
-        let settlement = settlement.reporting(self.context.report());
-        loop {
-            // Few jobs need this large future.
-            let result = self.lease.during(Box::pin(settle_one(self.delivery.client(), settlement.clone()))).await;
-            if !self.tries_again(result.as_ref().err()).await {
-                return result;
-            }
-        }
-    }
-
     /// Whether to send a settlement again: it got no answer, and the worker is not stopping. Only the cluster can say that it is too
     /// late, because its lease clock stands still in an outage. It cannot take effect twice: the first time ends the lease.
     async fn tries_again(&mut self, error: Option<&Error>) -> bool {
         let Some(error @ (Error::Unavailable { .. } | Error::Unknown { .. })) = error else { return false };
-        if error.reason() == Some(&Reason::Upgrading) {
-            return false;
-        }
         if Box::pin(tokio::time::timeout(SETTLE_AGAIN, reached(&mut self.phases, Phase::Draining))).await.is_ok() {
             return false;
         }
@@ -362,14 +346,12 @@ impl<'a> Job<'a> {
         if matches!(&*code, "DECODE" | "OUTPUT" | "COMMIT" | "NO_SAGA" | "NO_HANDLER") {
             failure::log(&self.delivery, &code, &text);
         }
-        if no_effect {
-            match self.settle_alone(Settlement::no_effect(&self.delivery, &code, &text)).await {
-                // Until the cluster's upgrade is finalized, it is a plain rejection.
-                Err(error) if error.reason() == Some(&Reason::Upgrading) => {}
-                rejected => return settled(Ended::Rejected, rejected, self),
-            }
-        }
-        settled(Ended::Rejected, self.settle(Settlement::reject(&self.delivery, code, text)).await, self)
+        let settlement = if no_effect {
+            Settlement::no_effect(&self.delivery, code, text)
+        } else {
+            Settlement::reject(&self.delivery, code, text)
+        };
+        settled(Ended::Rejected, self.settle(settlement).await, self)
     }
 
     /// Settles the message with the error of its handler.
@@ -393,22 +375,9 @@ impl<'a> Job<'a> {
                     "held: something is unavailable"
                 );
                 let unavailable = Settlement::unavailable(&self.delivery, dependency, cut(text, TEXT));
-                settled(Ended::Released, self.hold(unavailable).await, self)
+                settled(Ended::Released, self.settle(unavailable.held_for(self.context.delay())).await, self)
             }
         }
-    }
-
-    /// Holds the message, for at least the delay that its handler has named. A cluster whose upgrade is not finalized refuses
-    /// the delay; then the settlement is sent without it.
-    async fn hold(&mut self, unavailable: Settlement) -> Result<Settled, Error> {
-        let delay = self.context.delay();
-        if !delay.is_zero() {
-            match self.settle_alone(unavailable.clone().held_for(delay)).await {
-                Err(error) if error.reason() != Some(&Reason::LeaseLost) => {}
-                held => return held,
-            }
-        }
-        self.settle(unavailable).await
     }
 
     /// Acks the message with the output of its handler, and makes the changes that go with it.

@@ -181,7 +181,7 @@ impl Receiver {
         if !self.in_doubt {
             self.ticket = None;
         }
-        // A long poll is also denied when its token is revoked, or expires at a server of 0.3.0. The next attempt tells which it was.
+        // A long poll is also denied when its token is revoked. The next attempt tells which it was.
         let is_denied = matches!(&ended, Ended::Refused(refusal) if refusal.reason == Reason::PermissionDenied);
         let was_denied = std::mem::replace(&mut self.was_denied, is_denied);
         if is_denied && !was_denied && self.client.reading().token().is_some_and(Token::may_recover) {

@@ -273,7 +273,8 @@ async fn topics_are_created_subscribed_to_shown_and_listed() {
     assert_eq!((filter.types[0].as_str(), filter.tags[0].prefixes[0].as_str()), ("order.placed", "eu-"));
     assert_eq!((filter.tags[1].tag.as_str(), filter.tags[1].any_of[0].as_str()), ("tier", "gold"));
 
-    let (info, subscriptions) = admin.topic("order-events").await.expect("shown");
+    let info = admin.topic("order-events").await.expect("shown");
+    let subscriptions = &info.subscriptions;
     assert_eq!((info.name.as_str(), info.dedup_window), ("order-events", Duration::from_secs(60)));
     assert_eq!((subscriptions[0].queue.as_str(), subscriptions[0].on_full), ("mail", OnFull::Shed));
     assert_eq!(subscriptions[0].filter, EventFilter::default().tag("region", "eu"));
@@ -289,14 +290,14 @@ async fn namespaces_are_set_shown_listed_and_deleted() {
     let admin = client.admin();
     let defaults =
         QueueConfig::default().ttl(Duration::from_secs(60)).on_expired(OnExpired::DeadLetter).expected_rate(2.5);
-    admin.set_namespace_with("lab", defaults, false).await.expect("set");
+    admin.set_namespace("lab", defaults, false).await.expect("set");
     let request = server.last(|came| &came.namespaces);
     assert_eq!((request.namespace.as_str(), request.auto_create), ("lab", Some(false)));
     let wire = request.defaults.expect("defaults");
     assert_eq!((wire.ttl, wire.on_expired(), wire.expected_rate), (seconds(60), v1::OnExpired::DeadLetter, Some(2.5)));
-    let info = admin.describe_namespace("lab").await.expect("shown");
+    let info = admin.namespace("lab").await.expect("shown");
     assert_eq!((info.name.as_str(), info.configured, info.auto_create), ("lab", false, true));
-    let names: Vec<_> = admin.describe_namespaces().await.expect("listed").into_iter().map(|info| info.name).collect();
+    let names: Vec<_> = admin.namespaces().await.expect("listed").into_iter().map(|info| info.name).collect();
     assert_eq!(names, ["lab", "shop"]);
     let error = admin.delete_namespace("shop").await.expect_err("not there");
     assert_eq!(error.reason(), Some(&Reason::NamespaceNotFound));

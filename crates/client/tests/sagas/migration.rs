@@ -1,11 +1,11 @@
 //! Migrations, and the search keys from payloads.
 
-use ticketrail_client::saga::{Definition, Migration, MigrationCause, MigrationOutcome, Phase};
-use ticketrail_client::{Client, Error, Reason};
+use ticketrail_client::Error;
+use ticketrail_client::saga::{Migration, MigrationCause, MigrationOutcome, Phase};
 use ticketrail_proto::v1;
 use tonic::Status;
 
-use super::{Desk, Server, saga, shop};
+use super::{Desk, saga, shop};
 
 /// Answers with the next prepared results. Without any, it moves the first 70 sagas of the request.
 pub(super) fn answer(request: v1::MigrateSagaRequest, desk: &mut Desk) -> Result<v1::MigrateSagaResponse, Status> {
@@ -16,15 +16,9 @@ pub(super) fn answer(request: v1::MigrateSagaRequest, desk: &mut Desk) -> Result
     Ok(v1::MigrateSagaResponse { results: results?, ..Default::default() })
 }
 
-async fn upgraded_shop() -> (Client, Server) {
-    let (client, server) = shop().await;
-    server.desk(|desk| desk.formats = vec![12]);
-    (client, server)
-}
-
 #[tokio::test]
 async fn ids_go_out_in_batches_that_continue_after_short_answers() {
-    let (client, server) = upgraded_shop().await;
+    let (client, server) = shop().await;
     let ids: Vec<String> = (0..230).map(|number| format!("o-{number}")).collect();
     let migration = Migration::new("order", 2).reason("refunds").shadow();
     let results = client.admin().migrate_sagas(&migration, &ids).await.expect("moved");
@@ -59,7 +53,7 @@ async fn ids_go_out_in_batches_that_continue_after_short_answers() {
 
 #[tokio::test]
 async fn a_dry_run_is_a_read_and_its_results_are_complete() {
-    let (client, server) = upgraded_shop().await;
+    let (client, server) = shop().await;
     let result = |id: &str, outcome: i32, cause: &str| v1::SagaMigration {
         id: id.into(),
         outcome,
@@ -102,7 +96,7 @@ async fn a_dry_run_is_a_read_and_its_results_are_complete() {
 
 #[tokio::test]
 async fn an_answer_that_does_not_match_the_ids_is_an_error() {
-    let (client, server) = upgraded_shop().await;
+    let (client, server) = shop().await;
     for answered in [&[][..], &["b"], &["a", "b", "c"]] {
         let results = answered.iter().map(|&id| v1::SagaMigration { id: id.into(), ..Default::default() }).collect();
         server.desk(|desk| desk.migration = Some(Ok(results)));
@@ -112,32 +106,17 @@ async fn an_answer_that_does_not_match_the_ids_is_an_error() {
 }
 
 #[tokio::test]
-async fn an_older_cluster_gets_no_migration_and_no_search() {
+async fn a_server_that_lacks_a_call_is_to_be_upgraded() {
     let (client, server) = shop().await;
     let (admin, migration) = (client.admin(), Migration::new("order", 2));
-    let order = Definition::new("order").search("input.customer");
-    server.desk(|desk| desk.formats = vec![11; 8]);
-    let results = [
-        ("a migration of sagas", admin.migrate_sagas(&migration, ["o-1"]).await.map(drop)),
-        ("a migration of sagas", admin.migrate_sagas(&migration.clone().dry_run(), ["o-1"]).await.map(drop)),
-        ("`search`", admin.put_saga_definition(order.clone()).await.map(drop)),
-        ("`search`", admin.validate().put_saga_definition(order).await),
-    ];
-    for (what, result) in results {
-        let refused = result.expect_err(what);
-        assert_eq!(refused.reason(), Some(&Reason::Upgrading));
-        assert!(refused.to_string().contains(&format!("{what} needs, but the cluster uses 11")), "{refused}");
-    }
-    assert!(server.desk(|desk| desk.migrated.is_empty() && desk.put.is_none()));
-
-    server.desk(|desk| (desk.formats, desk.migration) = (vec![12], Some(Err(Status::unimplemented("")))));
+    server.desk(|desk| desk.migration = Some(Err(Status::unimplemented(""))));
     let refused = admin.migrate_sagas(&migration, ["o-1"]).await.expect_err("an old node");
     assert!(refused.to_string().contains("upgrade it"), "{refused}");
 }
 
 #[tokio::test]
 async fn a_definition_keeps_its_search_and_a_saga_shows_its_keys_and_gaps() {
-    let (client, server) = upgraded_shop().await;
+    let (client, server) = shop().await;
     server.desk(|desk| desk.definition.search = vec!["input.customer".into(), "input.vip".into()]);
     let stored = client.admin().saga_definition("order").await.expect("shown").definition;
     client.admin().put_saga_definition(stored).await.expect("stored");
@@ -150,7 +129,7 @@ async fn a_definition_keeps_its_search_and_a_saga_shows_its_keys_and_gaps() {
         ..saga(v1::SagaPhase::Running, "", &[])
     };
     server.desk(|desk| desk.sagas = vec![shown]);
-    let saga = client.saga("order").get("o-1").with_payloads().details().await.expect("shown");
+    let saga = client.saga("order").get("o-1").with_payloads().await.expect("shown");
     assert_eq!(saga.payload_search_keys, ["c-9"]);
     assert_eq!((&*saga.search_gaps[0].path, &*saga.search_gaps[0].reason), ("input.vip", "it is a boolean"));
 }

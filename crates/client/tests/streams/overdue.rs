@@ -24,10 +24,9 @@ async fn limited(lease: Duration) -> Server {
     server
 }
 
-async fn with_cancelled_step(lease: Duration, keeps_overdue: bool) -> Server {
+async fn with_cancelled_step(lease: Duration) -> Server {
     let server = limited(lease).await;
     server.lock().cancelling = true;
-    server.lock().keeps_overdue = keeps_overdue;
     server.put_saga("pay", "42", v1::SagaDelivery::default());
     server
 }
@@ -100,7 +99,7 @@ async fn a_participant_reports_its_timeout_and_leaves_the_order_to_the_server() 
 
 #[tokio::test]
 async fn a_cancelled_step_keeps_its_lease_until_its_handler_returns() {
-    let server = with_cancelled_step(SHORT_LEASE, true).await;
+    let server = with_cancelled_step(SHORT_LEASE).await;
     let handlers = Stubborn::start(&server, |worker| worker);
     handlers.told().await;
     let before = server.lock().overdue;
@@ -112,18 +111,10 @@ async fn a_cancelled_step_keeps_its_lease_until_its_handler_returns() {
 #[tokio::test]
 async fn a_cancelled_step_that_ends_in_time_is_acked_or_else_released() {
     for (refuses_acks, verdict) in [(false, "ack"), (true, "release")] {
-        let server = with_cancelled_step(LEASE, true).await;
+        let server = with_cancelled_step(LEASE).await;
         server.lock().refuses_acks = refuses_acks;
         let handlers = Stubborn::start(&server, |worker| worker);
         until("an overdue extension", || server.lock().overdue > 0).await;
         assert_eq!(handlers.end(&server).await, verdict);
     }
-}
-
-#[tokio::test]
-async fn an_older_server_is_asked_only_once_to_keep_a_cancelled_step() {
-    let server = with_cancelled_step(SHORT_LEASE, false).await;
-    Stubborn::start(&server, |worker| worker).told().await;
-    let inner = server.lock();
-    assert_eq!((inner.extensions, inner.overdue), (2, 1));
 }

@@ -78,10 +78,8 @@ pub(crate) struct Inner {
     /// Names of the verdicts that took effect, in order.
     pub(crate) verdicts: Vec<String>,
     pub(crate) extensions: usize,
-    /// Whether sagas are being undone, so that the leases of their steps end.
+    /// Whether sagas are being undone, so that the leases of their steps end unless they are overdue.
     pub(crate) cancelling: bool,
-    /// Whether it extends those leases all the same if they are overdue, as from format 12 on.
-    pub(crate) keeps_overdue: bool,
     /// How many extensions were overdue.
     pub(crate) overdue: usize,
     /// Whether sagas have gone on without their steps, so that acks are refused.
@@ -373,7 +371,7 @@ impl Server {
         for part in request.extensions {
             inner.extensions += 1;
             inner.overdue += usize::from(part.overdue);
-            if inner.cancelling && !(part.overdue && inner.keeps_overdue) {
+            if inner.cancelling && !part.overdue {
                 results.push(v1::ExtendResult { outcome: Some(Outcome::Error(error(9, "SAGA_CANCELLING"))) });
                 continue;
             }

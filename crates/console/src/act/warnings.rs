@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use maud::{Markup, html};
 use ticketrail_client::Error;
-use ticketrail_client::saga::{SagaDetails, StepState, Unreached};
+use ticketrail_client::saga::{SagaInfo, StepState, Unreached};
 
 use super::{Object, Verb};
 use crate::graph::{Plan, plan};
@@ -33,7 +33,7 @@ pub(super) async fn before(look: &Look, verb: Verb, object: &Object) -> (Markup,
 async fn of_purge(look: &Look, queue: &str) -> Result<Markup, Error> {
     let admin = look.client.admin();
     let (details, definitions, views_all) =
-        futures::try_join!(admin.describe_queue(queue), admin.saga_definitions(), admin.views_all_names())?;
+        futures::try_join!(admin.queue(queue), admin.saga_definitions(), admin.views_all_names())?;
     let in_use = definitions.into_iter().filter(|info| info.unfinished > 0).filter_map(|info| {
         let (name, steps) = (info.definition.name().to_owned(), plan(info.definition));
         let mut all = steps.iter().chain(steps.iter().flat_map(|outer| &outer.inner));
@@ -55,7 +55,7 @@ async fn of_purge(look: &Look, queue: &str) -> Result<Markup, Error> {
 }
 
 async fn of_saga(look: &Look, verb: Verb, object: &Object) -> Result<(Markup, String), Error> {
-    let saga = saga::of_definition(look, &object.name, !object.shadow.is_empty()).get(&object.id).details().await?;
+    let saga = saga::of_definition(look, &object.name, !object.shadow.is_empty()).get(&object.id).await?;
     let is_of_step = matches!(verb, Verb::FailStep | Verb::GiveUpStep);
     let step = saga.step(&object.step).filter(|_| is_of_step);
     let items = step.and_then(|step| step.items.as_ref()).filter(|_| !object.undo.is_empty());
@@ -83,7 +83,7 @@ async fn of_saga(look: &Look, verb: Verb, object: &Object) -> Result<(Markup, St
 }
 
 /// The steps with an undo that a marked saga has not reached. The lost cluster may have done them.
-pub(crate) fn unreached(saga: &SagaDetails, plan: &[Plan]) -> Unreached {
+pub(crate) fn unreached(saga: &SagaInfo, plan: &[Plan]) -> Unreached {
     Unreached::of(saga, |name| {
         let step = plan.iter().find(|step| step.name == name)?;
         step.inner.iter().chain([step]).any(|step| !step.undo.is_empty()).then_some(!step.inner.is_empty())
@@ -103,7 +103,7 @@ pub(crate) fn of_unreached(steps: &Unreached) -> Option<Markup> {
             @if !steps.kept.is_empty() {
                 "These steps are not reached, and will not be undone: " strong { (list(&steps.kept)) }
                 ". If the lost cluster has done one, first mark it as done, step by step. "
-                "From format 12 on, the items of a list are undone all the same, unless it is in the output of a step that is not done."
+                "The items of a list are undone all the same, unless it is in the output of a step that is not done."
             }
         }
     })

@@ -34,8 +34,8 @@ const SEPARATOR: char = '~';
 pub(super) enum Session {
     /// The secret of its record.
     Stored(Secret),
-    /// The tokens themselves, as in 0.3.0: the cluster had no quorum, or its upgrade was not finalized. They need no signature of
-    /// ours, since the API verifies the provider's for each call.
+    /// The tokens themselves, because the cluster could not store a record. They need no signature of ours,
+    /// since the API verifies the provider's for each call.
     Carried(Grant),
 }
 

@@ -25,9 +25,6 @@ pub trait Lockers: Send + Sync {
     /// The id of the cluster. A restore changes it.
     fn cluster_id(&self) -> Result<[u8; 16], String>;
 
-    /// Whether the cluster's format has lockers, as far as this node knows. It has none until the upgrade from 0.3.0 is finalized.
-    fn are_supported(&self) -> bool;
-
     /// Makes a graceful stop of this node wait a moment, until the result is dropped. Fails if the node is stopping already.
     fn delay_stop(&self) -> Result<Box<dyn Send>, String>;
 
@@ -219,10 +216,6 @@ mod tests {
     impl Lockers for Careless {
         fn cluster_id(&self) -> Result<[u8; 16], String> {
             Ok(self.0)
-        }
-
-        fn are_supported(&self) -> bool {
-            true
         }
 
         fn delay_stop(&self) -> Result<Box<dyn Send>, String> {

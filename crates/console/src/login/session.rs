@@ -36,8 +36,7 @@ pub(super) async fn open(logins: &Arc<Logins>, secret: Secret, grant: Grant, nex
     // The cookies hold the refresh token in base64.
     let bytes = next.len() + grant.id_token.len() + grant.refresh_token.as_ref().map_or(0, String::len) * 4 / 3;
     // Unless it lacks only a quorum, a cluster may refuse records for long, and all its nodes must know the session meanwhile.
-    if bytes <= CARRIED_BYTES || !logins.records.lockers.are_supported() || logins.records.current(secret).await.is_ok()
-    {
+    if bytes <= CARRIED_BYTES || logins.records.current(secret).await.is_ok() {
         return Session::Carried(grant);
     }
     logins.records.unsaved.lock().insert(secret, grant);

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_client::{ClusterInfo, ClusterMember, ClusterVersions, NodeStatus};
+use ticketrail_client::{ClusterInfo, ClusterMember, NodeStatus};
 
 use crate::act::Verb;
 use crate::look::Look;
@@ -19,9 +19,9 @@ pub(crate) struct Asked {}
 /// Shows the page.
 pub(crate) async fn show(look: Look, _: Asked) -> Result<Page, Problem> {
     let admin = look.client.admin();
-    let ((cluster, versions), status) = futures::try_join!(admin.cluster_with_versions(), admin.status())?;
+    let (cluster, status) = futures::try_join!(admin.cluster(), admin.status())?;
     let live = html! {
-        (members(&look, &cluster, &versions))
+        (members(&look, &cluster))
         (node(&status))
     };
     let rest = rail::same(&look, "cluster status", &[]);
@@ -36,7 +36,7 @@ pub(super) fn leaderless(cluster: &ClusterInfo) -> Vec<u32> {
 }
 
 /// The members, and what is wrong with them.
-pub(crate) fn members(look: &Look, cluster: &ClusterInfo, versions: &ClusterVersions) -> Markup {
+pub(crate) fn members(look: &Look, cluster: &ClusterInfo) -> Markup {
     let alive = cluster.members.iter().filter(|member| member.voter && member.alive).count();
     let voters = cluster.members.iter().filter(|member| member.voter).count();
     let newest = cluster.members.iter().filter_map(|member| member.matched_index).max().unwrap_or_default();
@@ -68,11 +68,11 @@ pub(crate) fn members(look: &Look, cluster: &ClusterInfo, versions: &ClusterVers
                         (true, true) => (chip("good", "leads")),
                         (true, false) => (chip("good", "alive")),
                     }
-                    @if versions.outdated.contains(&member.node_id) { " " (chip("bad", "too old to replicate")) }
+                    @if member.outdated { " " (chip("bad", "too old to replicate")) }
                     @if !member.voter { " " (chip("", "no vote")) }
                     @if member.disk_low { " " (chip("bad", "disk nearly full")) }
                 }
-                td { @if let Some(version) = versions.members.get(&member.node_id) { (version) } }
+                td { @if let Some(version) = &member.version { (version) } }
                 td.w { (member.client_address) }
                 td.n.w { @if let Some(index) = member.matched_index { (number(newest.saturating_sub(index))) } }
                 td {
@@ -104,7 +104,7 @@ pub(crate) fn members(look: &Look, cluster: &ClusterInfo, versions: &ClusterVers
                 ": its namespaces are not served."
             }
         }
-        @if let Some(pending) = versions.pending_format {
+        @if let Some(pending) = cluster.pending_format {
             div.notice {
                 strong { "The upgrade is not finalized" }
                 p {
@@ -125,7 +125,7 @@ pub(crate) fn members(look: &Look, cluster: &ClusterInfo, versions: &ClusterVers
                     }
                 })
             ),
-            ("Format", versions.entry_format.map(|format| html! { (format) })),
+            ("Format", Some(html! { (cluster.entry_format) })),
             ("Term", Some(html! { (number(cluster.term)) })),
             ("Membership change in progress", cluster.changing.then(|| html! { "yes" })),
             ("Cluster", Some(html! { code { (cluster.cluster_id) } })),

@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use serde::Deserialize;
 use std::sync::Arc;
-use ticketrail_client::{FailureRecord, Found, Message, MessageDetails, MessageInfo, MessageState, Outcome};
+use ticketrail_client::{FailureRecord, Found, HeldBy, Message, MessageInfo, MessageState, Outcome};
 
 use crate::Console;
 use crate::act::Verb;
@@ -27,9 +27,9 @@ pub(crate) struct Asked {
 
 /// Shows the page.
 pub(crate) async fn show(look: Look, Asked { id }: Asked) -> Result<Page, Problem> {
-    let details = look.client.get_details(&id).await?;
-    let (head, live) = match &details.found {
-        Found::Message(info) => (actions(&look, info), message(&look, info, &details)),
+    let found = look.client.get(&id).await?;
+    let (head, live) = match &found {
+        Found::Message(info) => (actions(&look, info), message(&look, info)),
         Found::Done(outcome) => (html! {}, done(&look, outcome)),
     };
     let rest = rail::same(&look, "msg get", &[&id]);
@@ -74,8 +74,7 @@ fn actions(look: &Look, info: &MessageInfo) -> Markup {
     }
 }
 
-fn message(look: &Look, info: &MessageInfo, details: &MessageDetails) -> Markup {
-    let MessageDetails { report, key, key_hold, .. } = details;
+fn message(look: &Look, info: &MessageInfo) -> Markup {
     let Message {
         id,
         queue,
@@ -93,6 +92,7 @@ fn message(look: &Look, info: &MessageInfo, details: &MessageDetails) -> Markup 
         event,
         ..
     } = &info.message;
+    let key_hold = if let Some(HeldBy::Key(hold)) = &info.held_by { Some(hold) } else { None };
     let state = match (info.state, dead_letter) {
         (Some(MessageState::Leased), _) => chip("busy", "leased"),
         (_, Some(_)) => chip("bad", "dead letter"),
@@ -115,7 +115,7 @@ fn message(look: &Look, info: &MessageInfo, details: &MessageDetails) -> Markup 
     html! {
         (facts([
             ("Where", Some(html! { a href=(look.queue(queue)) { (queue) } " " (state) })),
-            ("Held back", key_hold.as_ref().map(|hold| html! {
+            ("Held back", key_hold.map(|hold| html! {
                 a href=(format!("{}#keys", look.queue(queue))) { "Its key" } " " (hold.reason.text())
                 @if let Some(at) = hold.more_at { "; more " (when(at, look.now)) }
             })),
@@ -150,7 +150,7 @@ fn message(look: &Look, info: &MessageInfo, details: &MessageDetails) -> Markup 
                 a href=(look.url("/queue", [("name", queue.as_str()), ("group", group)])) { (said(group)) }
                 @if let Some(position) = info.group_position { ", at position " (position) }
             })),
-            ("Key", key.as_deref().map(ui::key)),
+            ("Key", info.key.as_deref().map(ui::key)),
             ("Dedup id", some(&info.dedup_id)),
             ("Priority", (*priority != 4).then(|| html! { (priority) })),
             (
@@ -172,10 +172,10 @@ fn message(look: &Look, info: &MessageInfo, details: &MessageDetails) -> Markup 
             ("Size", Some(html! { (size(info.size_bytes)) })),
             ("Media type", some(content_type)),
         ]))
-        @if !report.progress.is_empty() { section { h2 { "Progress" } (body::shown(&report.progress, None)) } }
+        @if !info.progress.is_empty() { section { h2 { "Progress" } (body::shown(&info.progress, None)) } }
         (failures(look, &info.history))
-        @if !report.stack_trace.is_empty() {
-            section { h2 { "Stack trace of the last failure" } (body::shown(report.stack_trace.as_bytes(), None)) }
+        @if !info.stack_trace.is_empty() {
+            section { h2 { "Stack trace of the last failure" } (body::shown(info.stack_trace.as_bytes(), None)) }
         }
         section { h2 { "Body" } (body::shown(body, Some(&look.url("/message/body", [("id", id.as_str())])))) }
     }

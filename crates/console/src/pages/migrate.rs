@@ -35,8 +35,6 @@ use crate::text::{count, cut, number};
 use crate::{Console, link};
 
 const PATH: &str = "/sagas/migrate";
-/// The format of the cluster that a migration needs.
-const FORMAT: u32 = 12;
 /// After how many sagas a person can let a migration stop. No request tries more than the last.
 const STOPS: [usize; 4] = [10, 100, 1_000, 10_000];
 
@@ -372,22 +370,9 @@ fn status_of(problem: &Problem) -> StatusCode {
     if problem.status() == StatusCode::UNAUTHORIZED { StatusCode::FORBIDDEN } else { problem.status() }
 }
 
-fn too_old() -> Page {
-    let head = html! {
-        div.notice.warn role="alert" {
-            strong { "A migration needs format " (FORMAT) ", but the cluster uses an older one." }
-            p { "Upgrade all nodes, then run " code { "rail cluster finalize-upgrade" } ". Nothing was changed." }
-        }
-    };
-    Page { title: "Sagas cannot be migrated yet".to_owned(), tab: Tab::Sagas, head, ..Page::default() }
-}
-
 /// Does the next part of a dry run or of a migration. Without a form, it is the first part of a dry run.
 async fn advance(look: &Look, uri: &Uri, said: Option<Said>) -> Result<(StatusCode, Page), Problem> {
     let carried = said.as_ref().map(|said| link::unpacked(&said.carried)).transpose()?;
-    if !look.client.admin().has_format(FORMAT).await? {
-        return Ok((StatusCode::CONFLICT, too_old()));
-    }
     let (mut migrating, said) = (Migrating::read(look, uri, carried).await?, said.unwrap_or_default());
     let Migrating { definition, scope, carried: Carried { to, last_migration, confirmed, allowed, walk, .. }, .. } =
         &mut migrating;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use maud::{Markup, html};
 use serde::Deserialize;
 use ticketrail_client::command_line::in_namespace;
-use ticketrail_client::saga::{SagaCounts, SagaDetails, SagaInfo, SagaPage, StepState};
+use ticketrail_client::saga::{SagaCounts, SagaInfo, SagaPage, StepState};
 use ticketrail_client::{
     ArchiveReport, BreakerState, Cause, ClusterMember, DependencyInfo, Error, Pause, Redrive, RedriveState,
     ScheduleInfo,
@@ -43,7 +43,7 @@ pub(crate) struct Asked {}
 struct Seen {
     reading: Arc<Reading>,
     stuck: Result<SagaPage, Error>,
-    failing: Result<Vec<SagaDetails>, Error>,
+    failing: Result<Vec<SagaInfo>, Error>,
     definitions: Result<Vec<SagaCounts>, Error>,
     dependencies: Result<Vec<DependencyInfo>, Error>,
     schedules: Result<Vec<ScheduleInfo>, Error>,
@@ -100,7 +100,7 @@ impl Seen {
 /// Shows the page.
 pub(crate) async fn show(look: Look, _: Asked) -> Result<Page, Problem> {
     let reading = look.reading().await;
-    if !reading.versions.sealed_raft_groups.is_empty() {
+    if reading.cluster.as_ref().is_ok_and(|cluster| !cluster.sealed_raft_groups.is_empty()) {
         return Ok(Page { title: "Overview".to_owned(), tab: Tab::Overview, live: sealed(&look), ..Page::default() });
     }
     // Without it, there is no leader, and all else would wait in vain.
@@ -132,7 +132,7 @@ pub(crate) async fn show(look: Look, _: Asked) -> Result<Page, Problem> {
         super::saga::add_details(&look, page.sagas.iter_mut().collect()).await;
     }
     let failing = match lists.definitions.iter().flatten().any(|info| info.failing > 0) {
-        true => client.sagas().failing().page_size(EACH as u32).details().await.map(|page| page.sagas),
+        true => client.sagas().failing().page_size(EACH as u32).await.map(|page| page.sagas),
         false => Ok(Vec::new()),
     };
     let seen = Seen { stuck, failing, redrives, archive, causes, checked, ..lists };
@@ -350,8 +350,7 @@ fn cluster(look: &Look, seen: &Seen) -> Vec<Need> {
         };
         needs.push(Need::new("bad", what, &full, name, link.clone()));
     }
-    let outdated = &seen.reading.versions.outdated;
-    let outdated: Vec<_> = cluster.members.iter().filter(|member| outdated.contains(&member.node_id)).collect();
+    let outdated: Vec<_> = cluster.members.iter().filter(|member| member.outdated).collect();
     if !outdated.is_empty() {
         let what = html! { (are(outdated.len(), "node")) " too old for the cluster's format. It replicates only after an upgrade" };
         needs.push(Need::new("bad", what, &outdated, name, link.clone()));
@@ -374,7 +373,7 @@ fn upgrade(look: &Look, seen: &Seen) -> Option<Need> {
     };
     let (what, help) =
         (html! { "The upgrade is not finalized" }, button(&look.url("/cluster", []), "See the versions"));
-    Some(Need::new("warn", what, &[seen.reading.versions.pending_format?], line, help))
+    Some(Need::new("warn", what, &[seen.reading.cluster.as_ref().ok()?.pending_format?], line, help))
 }
 
 fn breakers(look: &Look, seen: &Seen) -> Option<Need> {
@@ -412,7 +411,7 @@ fn sagas(look: &Look, seen: &Seen) -> Option<Need> {
             (since(saga.phase_since, look.now))
             @if !saga.status.is_empty() { ", " (clip(&saga.status, 60)) }
             @if !saga.owner.is_empty() { ", for " (clip(&saga.owner, 60)) }
-            @if let Some(step) = saga.steps.iter().find(|step| step.state == StepState::Stuck) {
+            @if let Some(step) = saga.current.iter().find(|step| step.state == StepState::Stuck) {
                 ". At " (step.name) ": " (super::saga::waits::why_stuck(saga, step))
             }
         }
@@ -651,8 +650,8 @@ mod tests {
     #[tokio::test]
     async fn what_the_cluster_status_warns_of_needs_a_person() {
         let mut reading = Reading::made_up(cluster(&[true; 3]), vec![row("orders")]);
-        (reading.versions.pending_format, reading.versions.outdated) = (Some(10), vec![3]);
         if let Ok(cluster) = &mut reading.cluster {
+            (cluster.pending_format, cluster.members[2].outdated) = (Some(10), true);
             cluster.raft_group_leaders = [(1, Some(1)), (2, None)].into();
         }
         let text = page(&look(), &Seen { reading: Arc::new(reading), ..seen(&[], Vec::new()) }).into_string();

@@ -6,7 +6,7 @@ mod workers;
 
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_client::{DeliveryLimit, LimitKind, MessageInfo, MessageState, PeekPage, QueueDetails, Reason};
+use ticketrail_client::{DeliveryLimit, LimitKind, MessageInfo, MessageState, PeekPage, QueueInfo, Reason};
 
 use crate::act::Verb;
 use crate::body;
@@ -47,7 +47,7 @@ pub(crate) struct Asked {
 
 /// Shows the page.
 pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
-    let info = &look.client.admin().queue_details(&asked.name).await?;
+    let info = &look.client.admin().queue_with_workers(&asked.name).await?;
     let span = if asked.span == "day" { Span::Day } else { Span::TenMinutes };
     let keys = keys::section(&look, info).await?;
     let live = html! {
@@ -75,7 +75,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
             call = call.key(&asked.key);
         }
         let page = match call.await {
-            Err(error) if matches!(error.reason(), Some(Reason::PermissionDenied | Reason::Upgrading)) => Err(error),
+            Err(error) if error.reason() == Some(&Reason::PermissionDenied) => Err(error),
             page => Ok(page?),
         };
         html! {
@@ -89,7 +89,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
     Ok(Page { title: info.name.clone(), tab: Tab::Queues, head: actions(&look, info), live, rest, ..Page::default() })
 }
 
-fn actions(look: &Look, info: &QueueDetails) -> Markup {
+fn actions(look: &Look, info: &QueueInfo) -> Markup {
     let name = [("name", info.name.as_str())];
     html! {
         div.buttons.actions {
@@ -104,7 +104,7 @@ fn actions(look: &Look, info: &QueueDetails) -> Markup {
     }
 }
 
-fn live(look: &Look, info: &QueueDetails, span: Span) -> Markup {
+fn live(look: &Look, info: &QueueInfo, span: Span) -> Markup {
     let stats = &info.stats;
     let goal = info.settings.age_slo.unwrap_or_default();
     let is_late = !goal.is_zero() && stats.oldest_ready_age > Some(goal);
@@ -166,7 +166,7 @@ fn live(look: &Look, info: &QueueDetails, span: Span) -> Markup {
 }
 
 /// Why nothing comes in or goes out.
-fn stopped(look: &Look, info: &QueueDetails) -> Markup {
+fn stopped(look: &Look, info: &QueueInfo) -> Markup {
     html! {
         @if let Some(pause) = &info.pause {
             div.notice.warn {
@@ -238,7 +238,7 @@ fn held(look: &Look, limit: &DeliveryLimit) -> Markup {
     }
 }
 
-fn messages(look: &Look, info: &QueueDetails, state: MessageState, asked: &Asked, page: &PeekPage) -> Markup {
+fn messages(look: &Look, info: &QueueInfo, state: MessageState, asked: &Asked, page: &PeekPage) -> Markup {
     let stats = &info.stats;
     let held = |state| match state {
         MessageState::Ready => stats.ready,

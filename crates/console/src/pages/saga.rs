@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_client::saga::{Phase, Saga, SagaDetails, SagaEvent, SagaInfo, StepState, StepStatus};
+use ticketrail_client::saga::{Phase, Saga, SagaEvent, SagaInfo, StepState, StepStatus};
 use ticketrail_client::{Error, Reason};
 
 use super::migrate;
@@ -56,14 +56,14 @@ pub(crate) async fn read_plan(look: &Look, saga: &SagaInfo) -> Result<Vec<Plan>,
     }
 }
 
-/// Adds their current steps and their events to sagas of a list. A saga that cannot be read stays as it is.
+/// Adds their steps and their events to sagas of a list. A saga that cannot be read stays as it is.
 pub(super) async fn add_details(look: &Look, sagas: Vec<&mut SagaInfo>) {
     futures::future::join_all(sagas.into_iter().map(|saga| add_details_of(look, saga)).collect::<Vec<_>>()).await;
 }
 
 async fn add_details_of(look: &Look, saga: &mut SagaInfo) {
-    if let Ok(whole) = of_definition(look, &saga.key.definition, saga.shadow).get(&saga.key.id).details().await {
-        *saga = SagaInfo { steps: whole.current.into_iter().map(|step| step.status).collect(), ..whole.info };
+    if let Ok(whole) = of_definition(look, &saga.key.definition, saga.shadow).get(&saga.key.id).await {
+        *saga = whole;
     }
 }
 
@@ -71,11 +71,11 @@ async fn add_details_of(look: &Look, saga: &mut SagaInfo) {
 pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
     let sagas = of_definition(&look, &asked.definition, !asked.shadow.is_empty());
     let (saga, denied) = if look.is_refresh {
-        (sagas.get(&asked.id).details().await?, None)
+        (sagas.get(&asked.id).await?, None)
     } else {
-        match sagas.get(&asked.id).with_payloads().details().await {
+        match sagas.get(&asked.id).with_payloads().await {
             Err(error) if error.reason() == Some(&Reason::PermissionDenied) => {
-                (sagas.get(&asked.id).details().await?, Some(error))
+                (sagas.get(&asked.id).await?, Some(error))
             }
             whole => (whole?, None),
         }
@@ -134,7 +134,7 @@ fn object<'a>(saga: &'a SagaInfo, step: &'a str, is_undo: bool) -> [(&'a str, &'
     ]
 }
 
-fn live(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Markup {
+fn live(look: &Look, saga: &SagaInfo, plan: &[Plan]) -> Markup {
     let drawn = saga.steps.iter().map(|step| Drawn { is_undo: waits::is_undo(saga, plan, step), ..Drawn::from(step) });
     let tiles: Vec<_> = drawn.map(|step| step.tile(look.now)).collect();
     html! {
@@ -190,7 +190,7 @@ fn keys(look: &Look, keys: &[String]) -> Option<Markup> {
 }
 
 /// The next deadline of the saga or of one of its steps, and what happens then.
-fn deadline(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Option<Markup> {
+fn deadline(look: &Look, saga: &SagaInfo, plan: &[Plan]) -> Option<Markup> {
     let by_saga = saga.deadline.map(|at| {
         (
             at.duration_since(look.now).unwrap_or_default(),
@@ -283,7 +283,7 @@ fn timeline(saga: &SagaInfo) -> Markup {
 }
 
 /// The input, what the steps have returned, and the search keys that are taken from both.
-fn payloads(look: &Look, saga: &SagaDetails) -> Markup {
+fn payloads(look: &Look, saga: &SagaInfo) -> Markup {
     html! {
         @if let Some(keys) = keys(look, &saga.payload_search_keys) {
             section { h2 { "Search keys from its payloads" } p.said { (keys) } }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_client::saga::{Phase, SagaCounts, SagaDetails, SagaInfo, StepDetails, StepState};
+use ticketrail_client::saga::{Phase, SagaCounts, SagaInfo, StepState, StepStatus};
 
 use super::migrate;
 use super::saga::waits;
@@ -40,7 +40,7 @@ pub(crate) struct Asked {
 }
 
 /// The phase of a saga, with a colour, and what is wrong with it.
-pub(crate) fn phase(saga: &SagaDetails) -> Markup {
+pub(crate) fn phase(saga: &SagaInfo) -> Markup {
     html! {
         (plain_phase(saga))
         @if saga.current.iter().any(|step| step.state == StepState::Stuck) { " " (chip("bad", "needs attention")) }
@@ -90,7 +90,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
         call = call.older_than(Duration::from_secs(minutes.saturating_mul(60)));
     }
     let admin = look.client.admin();
-    let (page, definitions) = futures::try_join!(call.details(), admin.saga_counts())?;
+    let (page, definitions) = futures::try_join!(call, admin.saga_counts())?;
     let head = html! {
         form.filter action=(look.path("/sagas")) {
             (look.hidden_namespace())
@@ -230,7 +230,7 @@ pub(crate) fn list(look: &Look, sagas: &[SagaInfo]) -> Markup {
 }
 
 /// A table of sagas, each with the step that it is at.
-fn with_steps(look: &Look, sagas: &[SagaDetails]) -> Markup {
+fn with_steps(look: &Look, sagas: &[SagaInfo]) -> Markup {
     let rows = html! { @for saga in sagas { (row(look, saga, &phase(saga), Some(&saga.current))) } };
     chosen::form(look, &table(true, &rows))
 }
@@ -248,7 +248,7 @@ fn table(has_steps: bool, rows: &Markup) -> Markup {
     ui::table("Sagas", &head, rows)
 }
 
-fn row(look: &Look, saga: &SagaInfo, phase: &Markup, current: Option<&[StepDetails]>) -> Markup {
+fn row(look: &Look, saga: &SagaInfo, phase: &Markup, current: Option<&[StepStatus]>) -> Markup {
     html! {
         tr data-key=(format!("{} {} {}", saga.key.definition, saga.key.id.escape_debug(), saga.shadow)) {
             (chosen::cell(&saga.key.definition, &saga.key.id, saga.shadow, ""))

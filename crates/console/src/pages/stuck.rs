@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use futures::StreamExt as _;
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_client::saga::{SagaDetails, SagaInfo, StepDetails, StepState, Unreached};
+use ticketrail_client::saga::{SagaInfo, StepState, StepStatus, Unreached};
 use ticketrail_client::{Error, Reason};
 
 use super::migrate;
@@ -89,8 +89,7 @@ impl Groups {
 
     /// Reads the sagas of a list.
     async fn of(look: &Look, listed: &[SagaInfo]) -> Result<Self, Error> {
-        let calls =
-            listed.iter().map(|it| saga::of_definition(look, &it.key.definition, it.shadow).get(&it.key.id).details());
+        let calls = listed.iter().map(|it| saga::of_definition(look, &it.key.definition, it.shadow).get(&it.key.id));
         let mut sagas = futures::stream::iter(calls.collect::<Vec<_>>()).buffered(AT_ONCE);
         let (mut groups, mut plans) = (Self::default(), BTreeMap::new());
         while let Some(saga) = sagas.next().await {
@@ -107,8 +106,8 @@ impl Groups {
         Ok(groups)
     }
 
-    fn add(&mut self, look: &Look, saga: &SagaDetails, plan: &[Plan]) {
-        let (restored, others): (Vec<&StepDetails>, Vec<&StepDetails>) =
+    fn add(&mut self, look: &Look, saga: &SagaInfo, plan: &[Plan]) {
+        let (restored, others): (Vec<&StepStatus>, Vec<&StepStatus>) =
             single_steps(saga).filter(|step| step.state == StepState::Stuck).partition(|step| step.restored);
         // One decision settles all steps that are stuck after a restore.
         for step in restored.into_iter().take(1).chain(others) {
@@ -139,7 +138,7 @@ impl Groups {
 }
 
 /// The steps of a saga, with the open steps of items in place of the step that has them.
-fn single_steps(saga: &SagaDetails) -> impl Iterator<Item = &StepDetails> {
+fn single_steps(saga: &SagaInfo) -> impl Iterator<Item = &StepStatus> {
     saga.steps.iter().flat_map(|step| match &step.items {
         Some(items) if !items.open.is_empty() && !step.restored => &items.open[..],
         Some(_) | None => std::slice::from_ref(step),

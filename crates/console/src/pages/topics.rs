@@ -54,8 +54,8 @@ pub(crate) async fn list(look: Look, asked: Asked) -> Result<Page, Problem> {
 /// Shows one topic.
 pub(crate) async fn one(look: Look, named: Named) -> Result<Page, Problem> {
     let name = named.name();
-    let topic = look.client.admin().topic_details(name).await?;
-    let (info, subscriptions) = (&topic.info, &topic.subscriptions);
+    let topic = look.client.admin().topic(name).await?;
+    let (info, subscriptions) = (&topic, &topic.subscriptions);
     let is_partial = subscriptions.is_empty() && !look.client.admin().views_all_names().await?;
     let stats = info.stats;
     let head = html! {

@@ -14,7 +14,7 @@ use crate::shop::{ROW, Shop, by_aggregate};
 async fn a_full_key_delays_its_own_rows_and_loses_none() {
     let shop = Shop::open("1").await;
     let keyed = QueueConfig::default().key_by("group").key_max_depth(2);
-    shop.client.admin().create_queue_with("labels", keyed).await.expect("a queue");
+    shop.client.admin().create_queue("labels", keyed).await.expect("a queue");
     for (seller, body) in [("big", "1"), ("big", "2"), ("big", "3"), ("big", "4"), ("small", "1")] {
         shop.look.execute(ROW, &[&"labels", &seller, &body]).await.expect("a row");
     }
@@ -40,7 +40,7 @@ async fn a_full_key_delays_its_own_rows_and_loses_none() {
 async fn marketplace() -> Shop {
     let shop = Shop::open("1").await;
     let keyed = QueueConfig::default().key_by("header:seller").key_max_depth(1);
-    shop.client.admin().create_queue_with("labels", keyed).await.expect("a queue");
+    shop.client.admin().create_queue("labels", keyed).await.expect("a queue");
     shop
 }
 

@@ -63,7 +63,7 @@ async fn a_transaction_that_commits_late_is_not_left_out_and_one_that_is_rolled_
 async fn a_row_is_sent_once_though_its_relay_died_before_the_mark_and_none_ran_until_the_dedup_window_was_over() {
     let shop = Shop::open("1").await;
     let settings = QueueConfig::default().dedup_window(DEDUP_WINDOW);
-    shop.client.admin().create_queue_with("orders", settings).await.expect("a queue");
+    shop.client.admin().create_queue("orders", settings).await.expect("a queue");
     let mut other = shop.database.connect().await;
     for number in ["1", "2", "3"] {
         shop.look.execute(ROW, &[&"orders", &"o-1", &number]).await.expect("a row");
@@ -240,7 +240,7 @@ async fn what_is_refused_holds_up_no_other_queue_and_is_not_overtaken() {
     let shop = Shop::open("1").await;
     let admin = shop.client.admin();
     let small = QueueConfig::default().max_depth(3);
-    admin.create_queue_with("small", small).await.expect("a queue");
+    admin.create_queue("small", small).await.expect("a queue");
     for number in 0..10 {
         for queue in ["small", "large"] {
             let aggregate = format!("o-{}", number % 2);
@@ -270,7 +270,7 @@ async fn what_is_refused_holds_up_no_other_queue_and_is_not_overtaken() {
 
     // Each of them can be mended.
     admin.create_topic("events", None).await.expect("a topic");
-    admin.create_queue_with("mail", QueueConfig::default()).await.expect("a queue");
+    admin.create_queue("mail", QueueConfig::default()).await.expect("a queue");
     admin.subscribe("events", "mail", EventFilter::default(), OnFull::Grow).await.expect("subscribed");
     shop.look.execute("UPDATE ticketrail_outbox SET tags = '{}' WHERE error IS NOT NULL", &[]).await.expect("changed");
     shop.outbox(&["retry"]);

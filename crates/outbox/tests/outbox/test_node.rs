@@ -35,7 +35,7 @@ async fn time_waits_for_the_outbox_and_each_test_node_takes_it_over() {
         server.advance(14 * MINUTE).await.expect("advanced");
         assert_eq!(client.saga("order").get("o-1").await.expect("started").phase, Phase::Running);
         server.advance(MINUTE).await.expect("advanced");
-        let failure = client.saga("order").get("o-1").details().await.expect("a saga").failure.expect("a failure");
+        let failure = client.saga("order").get("o-1").await.expect("a saga").failure.expect("a failure");
         assert_eq!(failure.code, if limit.contains("window") { "window" } else { "deadline" });
     }
 }
@@ -71,7 +71,7 @@ async fn one_advance_runs_all_retries_and_runs_in_order_and_a_running_handler_ke
         tokio::spawn(client.queue("reports").worker().run(async |_: Task| Ok(()), pending())),
         tokio::spawn(client.queue("limited").worker().run(async |_: Task| Ok(()), pending())),
     ];
-    let stats = async |queue| client.admin().describe_queue(queue).await.expect("a queue").stats;
+    let stats = async |queue| client.admin().queue(queue).await.expect("a queue").stats;
     client.queue("flaky").send("a").await.expect("sent");
     client.queue("limited").send_all_or_nothing(vec![NewMessage::new("a"); 10]).await.expect("sent");
     until_async("the workers run", async || stats("flaky").await.failed > 0 && stats("limited").await.acked > 0).await;
@@ -98,7 +98,7 @@ async fn an_advance_skips_the_rest_of_a_slot() {
         _ => Err(TaskError::Unavailable { dependency: String::new(), text: "down".to_owned(), pause: Some(MINUTE) }),
     };
     let worker = tokio::spawn(client.queue("partner").worker().concurrency(1).run(at_third_try, pending()));
-    let stats = async || client.admin().describe_queue("partner").await.expect("a queue").stats;
+    let stats = async || client.admin().queue("partner").await.expect("a queue").stats;
     until_async("it is held", async || stats().await.delayed == 1).await;
     server.advance(10 * MINUTE).await.expect("advanced");
     assert_eq!(stats().await.acked, 1);
@@ -117,8 +117,7 @@ async fn an_advance_fails_if_the_work_never_ends() {
         async move { queue.send("a").await.map(drop).map_err(|error| TaskError::retry("SEND", error)) }
     };
     let worker = tokio::spawn(client.queue("endless").worker().run(again, pending()));
-    until_async("it runs", async || client.admin().describe_queue("endless").await.expect("a queue").stats.acked > 0)
-        .await;
+    until_async("it runs", async || client.admin().queue("endless").await.expect("a queue").stats.acked > 0).await;
     // The node waits after each run, so a worker that stalls once does not let it through.
     client.schedule("often").put("* * * * *").enqueue("other", "due").await.expect("a schedule");
     let refused = client.admin().advance_clock(30 * DAY, Duration::from_millis(500)).await.expect_err("never idle");

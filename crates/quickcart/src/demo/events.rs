@@ -22,7 +22,7 @@ pub(super) async fn subscribe(client: &Client) -> anyhow::Result<()> {
 
 /// How many events the cluster has not taken yet.
 pub(super) async fn waiting(client: &Client) -> anyhow::Result<u64> {
-    let stats = client.admin().describe_queue(QUEUE).await?.stats;
+    let stats = client.admin().queue(QUEUE).await?.stats;
     Ok(stats.ready + stats.delayed + stats.blocked + stats.leased)
 }
 

@@ -188,12 +188,12 @@ impl Run {
         let (admin, started) = (client.admin(), Instant::now());
         for (worker, queue) in self.programs.twins.queues() {
             // Only a queue that exists shows its workers.
-            match admin.create_queue_with(queue, QueueConfig::default()).await {
+            match admin.create_queue(queue, QueueConfig::default()).await {
                 Ok(_) => {}
                 Err(Error::Refused(refusal)) if refusal.reason == Reason::QueueExists => {}
                 Err(error) => return Err(error).with_context(|| format!("creating the queue {queue}")),
             }
-            while admin.queue_details(queue).await?.workers.is_none_or(|known| known.workers.is_empty()) {
+            while admin.queue_with_workers(queue).await?.workers.is_none_or(|known| known.workers.is_empty()) {
                 ensure!(
                     started.elapsed() < TWIN_WITHIN,
                     "expected the {worker} worker to ask for messages within {TWIN_WITHIN:?}, but it did not; see its log"

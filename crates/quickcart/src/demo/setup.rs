@@ -18,7 +18,7 @@ pub(super) const DEFINITION: &str = include_str!("../../quickcart-order.yaml");
 /// Sets the defaults of all queues, and the limit of each store.
 pub(super) async fn queues(client: &Client) -> anyhow::Result<()> {
     let settings = QueueConfig::default().lease(LEASE).backoff_cap(BACKOFF_CAP);
-    client.admin().set_namespace_with("default", settings, true).await.context("setting the defaults of queues")?;
+    client.admin().set_namespace("default", settings, true).await.context("setting the defaults of queues")?;
     stores::limit(client).await.context("limiting each store")
 }
 

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use futures::StreamExt as _;
 use ticketrail_client::saga::DefinitionInfo;
-use ticketrail_client::{Admin, Client, Code, Error, Plan, QueueDetails, Reason};
+use ticketrail_client::{Admin, Client, Code, Error, Plan, QueueInfo, Reason};
 use ticketrail_input::Mistake;
 
 use crate::confirm::{Sure, confirm};
@@ -96,7 +96,7 @@ async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<E
     confirm(&args.sure, &question(&changes))?;
     let mut done = 0;
     let all: Vec<&Change> = changes.iter().collect();
-    for batch in rules::batches(client, &all).await? {
+    for batch in rules::batches(&all) {
         if let Err(error) = make(client, batch).await {
             let mut failure = Failure::from(error);
             failure.what = format!("{done} of {} changes are made; then: {}", changes.len(), failure.what);
@@ -134,7 +134,7 @@ pub(crate) async fn export(args: ExportArgs, format: Format) -> Result<Exit, Fai
         own => vec![own?],
     };
     if args.all {
-        for namespace in client.admin().describe_namespaces().await? {
+        for namespace in client.admin().namespaces().await? {
             if namespace.name != client.namespace() {
                 there.push(self::there(&client, &namespace.name, false).await?);
             }
@@ -286,13 +286,13 @@ async fn refuse_hidden(client: &Client, changes: &[Change]) -> Result<(), Error>
             reason = "any other change is to one of these, or to something listed"
         )]
         let error = match &change.action {
-            Action::CreateQueue { queue, .. } => admin.describe_queue(queue).await.err(),
+            Action::CreateQueue { queue, .. } => admin.queue(queue).await.err(),
             Action::PutDependency { dependency, is_new: true, .. } => client.dependency(dependency).get().await.err(),
-            Action::SetTopic { topic, is_new: true, .. } => admin.topic_details(topic).await.err(),
+            Action::SetTopic { topic, is_new: true, .. } => admin.topic(topic).await.err(),
             Action::PutSaga { file, is_new: true } => admin.saga_definition(file.definition.name()).await.err(),
             Action::PutSchedule { schedule, is_new: true, .. } => client.schedule(schedule).get(1).await.err(),
             Action::Subscribe { topic, queue, filter, on_full, is_new: true } => {
-                match admin.describe_queue(queue).await {
+                match admin.queue(queue).await {
                     // A subscription is also listed for a caller that may change it.
                     Err(error) if error.reason() == Some(&Reason::PermissionDenied) => {
                         let plan = Plan::default().subscribe(topic.clone(), queue.clone(), filter.clone(), *on_full);
@@ -337,16 +337,15 @@ async fn there(client: &Client, namespace: &str, prune: bool) -> Result<There, E
     let admin = client.in_namespace(namespace).admin();
     let mut topics = Vec::new();
     for info in admin.topics().await? {
-        let topic = admin.topic_details(&info.name).await?;
-        topics.push((topic.info, topic.subscriptions, topic.kept.map(|kept| kept.retention)));
+        topics.push(admin.topic(&info.name).await?);
     }
     let definitions = admin.saga_definitions().await?;
     let used = if prune { used_by_older_versions(&admin, &definitions).await? } else { BTreeSet::new() };
     let dependencies = client.in_namespace(namespace).dependencies().await?;
-    let queues = admin.describe_queues().await?;
+    let queues = admin.queues().await?;
     crate::partial_view::warn(&client.in_namespace(namespace)).await?;
     Ok(There {
-        namespace: admin.describe_namespace(namespace).await?,
+        namespace: admin.namespace(namespace).await?,
         rules: rules(&admin, &queues).await?,
         queues,
         dependencies,
@@ -358,7 +357,7 @@ async fn there(client: &Client, namespace: &str, prune: bool) -> Result<There, E
 }
 
 /// The rules that override something, by queue. One that only pauses its key is no concern of a file.
-async fn rules(admin: &Admin, queues: &[QueueDetails]) -> Result<BTreeMap<String, Rules>, Error> {
+async fn rules(admin: &Admin, queues: &[QueueInfo]) -> Result<BTreeMap<String, Rules>, Error> {
     let mut all = BTreeMap::new();
     for queue in queues.iter().filter(|queue| queue.stats.keys.is_some_and(|keys| keys.rules > 0)) {
         let keys = admin.list_keys(&queue.name).rules_only().all_pages().await?;
@@ -394,10 +393,10 @@ async fn make(client: &Client, batch: &[&Change]) -> Result<(), Error> {
     let admin = client.in_namespace(&change.namespace).admin();
     match &change.action {
         Action::SetNamespace { defaults, auto_create } => {
-            admin.set_namespace_with(&change.namespace, defaults.clone(), *auto_create).await
+            admin.set_namespace(&change.namespace, defaults.clone(), *auto_create).await
         }
-        Action::CreateQueue { queue, settings } => admin.create_queue_with(queue, settings.clone()).await.map(drop),
-        Action::UpdateQueue { queue, settings } => admin.update_queue_with(queue, settings.clone()).await,
+        Action::CreateQueue { queue, settings } => admin.create_queue(queue, settings.clone()).await.map(drop),
+        Action::UpdateQueue { queue, settings } => admin.update_queue(queue, settings.clone()).await,
         Action::DeleteQueue { queue, .. } => admin.delete_queue(queue).await.map(drop),
         Action::PutKeyRule { queue, .. } => admin.replace_key_rules(queue, rules::of(batch)).await,
         Action::PutDependency { dependency, settings, .. } => {

@@ -224,9 +224,9 @@ async fn run_load(args: &BenchArgs, load: Load, producing: &[Client], consuming:
 /// Creates the queue for this run. Deletes an old queue of this name only if an earlier run created it.
 async fn make_queue(admin: &Admin, queue: &str) -> Result<(), Failure> {
     let settings = QueueConfig::default().max_depth(0).lease(Duration::from_secs(60)).owner(OWNER.to_owned());
-    match admin.create_queue_with(queue, settings.clone()).await {
+    match admin.create_queue(queue, settings.clone()).await {
         Err(error) if error.reason() == Some(&Reason::QueueExists) => {
-            if admin.describe_queue(queue).await?.settings.owner.as_deref() != Some(OWNER) {
+            if admin.queue(queue).await?.settings.owner.as_deref() != Some(OWNER) {
                 return Err(Failure::new(
                     Exit::Conflict,
                     format!(
@@ -236,7 +236,7 @@ async fn make_queue(admin: &Admin, queue: &str) -> Result<(), Failure> {
                 ));
             }
             admin.delete_queue(queue).await?;
-            admin.create_queue_with(queue, settings).await?;
+            admin.create_queue(queue, settings).await?;
             Ok(())
         }
         made => Ok(made.map(drop)?),

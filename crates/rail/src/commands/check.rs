@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
 use serde::Serialize;
-use ticketrail_client::{Error, LimitKind, QueueDetails, QueueWorkers, Reason};
+use ticketrail_client::{Error, LimitKind, QueueInfo, QueueWorkers, Reason};
 
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
@@ -224,7 +224,7 @@ fn count(name: &'static str, what: &str, value: u64, warn: Option<u64>, crit: Op
     }
 }
 
-fn age(queue: &QueueDetails, warn: Option<Duration>, crit: Option<Duration>) -> Figure {
+fn age(queue: &QueueInfo, warn: Option<Duration>, crit: Option<Duration>) -> Figure {
     let oldest = queue.stats.oldest_ready_age;
     Figure {
         name: "oldest",
@@ -239,7 +239,7 @@ fn age(queue: &QueueDetails, warn: Option<Duration>, crit: Option<Duration>) -> 
 
 /// How long a group has waited for its first message, which waits for its next attempt. The group makes no progress,
 /// although no message is ready.
-fn delayed_head(queue: &QueueDetails, warn: Option<Duration>, crit: Option<Duration>) -> Option<Figure> {
+fn delayed_head(queue: &QueueInfo, warn: Option<Duration>, crit: Option<Duration>) -> Option<Figure> {
     let waited = queue.stats.oldest_delayed_head_age?;
     Some(Figure {
         name: "delayed_head",
@@ -253,7 +253,7 @@ fn delayed_head(queue: &QueueDetails, warn: Option<Duration>, crit: Option<Durat
 }
 
 /// The groups that wait for a dead letter. They make no progress until a person has handled it.
-fn stuck(queue: &QueueDetails, warn: u64, crit: Option<u64>) -> Option<Figure> {
+fn stuck(queue: &QueueInfo, warn: u64, crit: Option<u64>) -> Option<Figure> {
     let groups = queue.stats.groups_blocked;
     let warn = (warn > 0).then_some(warn);
     (groups > 0).then(|| count("stuck", "groups wait for a dead letter to go", groups, warn, crit))
@@ -277,7 +277,7 @@ fn seconds(duration: Duration) -> f64 {
 }
 
 /// The rate of the workers. It counts only while there is work that no key holds, and only if it has been measured or is expected.
-fn rate(queue: &QueueDetails, warn: Option<f64>, crit: Option<f64>) -> Figure {
+fn rate(queue: &QueueInfo, warn: Option<f64>, crit: Option<f64>) -> Figure {
     let rate = queue.stats.rate;
     let below = |bound: Option<f64>| rate.zip(bound).is_some_and(|(rate, bound)| rate < bound);
     let health = match (queue.stats.offered() > 0, below(crit), below(warn)) {
@@ -291,7 +291,7 @@ fn rate(queue: &QueueDetails, warn: Option<f64>, crit: Option<f64>) -> Figure {
 }
 
 /// Checks a queue.
-fn judge_with_workers(queue: &QueueDetails, workers: Option<&QueueWorkers>, thresholds: &Thresholds) -> Report {
+fn judge_with_workers(queue: &QueueInfo, workers: Option<&QueueWorkers>, thresholds: &Thresholds) -> Report {
     let slo = queue.settings.age_slo.filter(|slo| !slo.is_zero());
     let (age_warn, age_crit) = match (thresholds.age_warn, thresholds.age_crit) {
         (None, None) => (slo.map(|slo| slo * 4 / 5), slo),
@@ -352,13 +352,13 @@ pub(crate) async fn run(args: CheckArgs, format: Format) -> Result<Exit, Failure
     }
 }
 
-async fn look(connection: &Connection, args: &Queue) -> Result<QueueDetails, Error> {
+async fn look(connection: &Connection, args: &Queue) -> Result<QueueInfo, Error> {
     let admin = connection.client()?.admin();
-    let found = admin.queue_details(&args.queue).await?;
+    let found = admin.queue_with_workers(&args.queue).await?;
     // A queue also shows no dead letters if the caller may not view them.
     if found.dead_letters == 0
         && args.thresholds.dead_warn.or(args.thresholds.dead_crit).is_some()
-        && let Err(error) = admin.describe_queue(&dead_letter_queue(&args.queue, &found.settings)).await
+        && let Err(error) = admin.queue(&dead_letter_queue(&args.queue, &found.settings)).await
         && error.reason() == Some(&Reason::PermissionDenied)
     {
         return Err(error);
@@ -391,19 +391,19 @@ mod tests {
 
     use super::*;
 
-    fn queue(ready: u64, oldest: Option<u64>) -> QueueDetails {
-        let mut queue = QueueDetails::default();
+    fn queue(ready: u64, oldest: Option<u64>) -> QueueInfo {
+        let mut queue = QueueInfo::default();
         (queue.namespace, queue.name, queue.id) = ("default".to_owned(), "orders".to_owned(), 1);
         (queue.stats.ready, queue.stats.oldest_ready_age) = (ready, oldest.map(Duration::from_secs));
         queue
     }
 
-    fn changed(mut queue: QueueDetails, change: impl FnOnce(&mut QueueDetails)) -> QueueDetails {
+    fn changed(mut queue: QueueInfo, change: impl FnOnce(&mut QueueInfo)) -> QueueInfo {
         change(&mut queue);
         queue
     }
 
-    fn judge(queue: &QueueDetails, thresholds: &Thresholds) -> Report {
+    fn judge(queue: &QueueInfo, thresholds: &Thresholds) -> Report {
         judge_with_workers(queue, None, thresholds)
     }
 

@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use ticketrail_client::{Client, ClusterInfo, ClusterMember, ClusterVersions, Reason};
+use ticketrail_client::{Client, ClusterInfo, ClusterMember, Reason};
 
 #[cfg(feature = "server")]
 use crate::commands::recover;
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
-use crate::old_names::{self, Renamed};
 use crate::output::{self, Card, Format, Row, timestamp};
 
 /// How long another node may take to answer whether it knows a leader.
@@ -95,7 +94,7 @@ struct ClusterCard {
     answered_by: u64,
     /// The names of the members that run each version; their ids if they have no name.
     versions: BTreeMap<String, Vec<String>>,
-    entry_format: Option<u32>,
+    entry_format: u32,
     pending_format: Option<u32>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     sealed_raft_groups: Vec<u32>,
@@ -113,10 +112,10 @@ struct RecoveryLine {
 }
 
 impl ClusterCard {
-    fn new(info: &ClusterInfo, versions: &ClusterVersions) -> Self {
+    fn new(info: &ClusterInfo) -> Self {
         let mut by_version = BTreeMap::<String, Vec<String>>::new();
-        for ClusterMember { node_id, name, .. } in &info.members {
-            let version = versions.members.get(node_id).map_or(UNKNOWN, String::as_str);
+        for ClusterMember { node_id, name, version, .. } in &info.members {
+            let version = version.as_deref().unwrap_or(UNKNOWN);
             let name = if name.is_empty() { node_id.to_string() } else { name.clone() };
             by_version.entry(version.to_owned()).or_default().push(name);
         }
@@ -139,9 +138,9 @@ impl ClusterCard {
             }),
             answered_by: info.answered_by,
             versions: by_version,
-            entry_format: versions.entry_format,
-            pending_format: versions.pending_format,
-            sealed_raft_groups: versions.sealed_raft_groups.clone(),
+            entry_format: info.entry_format,
+            pending_format: info.pending_format,
+            sealed_raft_groups: info.sealed_raft_groups.clone(),
         }
     }
 
@@ -155,9 +154,8 @@ impl ClusterCard {
 
     fn format(&self) -> String {
         match (self.entry_format, self.pending_format) {
-            (Some(used), Some(pending)) => format!("{used}; `rail cluster finalize-upgrade` switches to {pending}"),
-            (Some(used), None) => used.to_string(),
-            (None, _) => format!("{UNKNOWN}: ask a node that runs 0.2.0 or later"),
+            (used, Some(pending)) => format!("{used}; `rail cluster finalize-upgrade` switches to {pending}"),
+            (used, None) => used.to_string(),
         }
     }
 
@@ -198,8 +196,6 @@ impl ClusterCard {
 }
 
 impl Card for ClusterCard {
-    const OLD_KEYS: Renamed = old_names::CLUSTER;
-
     fn fields(&self) -> Vec<(&'static str, String)> {
         let leader = match (self.leader_id, self.leader_name.as_deref()) {
             (Some(node), Some(name)) if !name.is_empty() => format!("{node} ({name})"),
@@ -257,7 +253,7 @@ struct MemberLine {
 }
 
 impl MemberLine {
-    fn of(info: &ClusterInfo, versions: &ClusterVersions) -> Vec<Self> {
+    fn of(info: &ClusterInfo) -> Vec<Self> {
         let newest = info.members.iter().filter_map(|member| member.matched_index).max();
         let line = |member: &ClusterMember| Self {
             node_id: member.node_id,
@@ -275,14 +271,13 @@ impl MemberLine {
             disk_low: member.disk_low,
             peer_address: member.peer_address.clone(),
             client_address: member.client_address.clone(),
-            version: versions.members.get(&member.node_id).cloned(),
+            version: member.version.clone(),
         };
         info.members.iter().map(line).collect()
     }
 }
 
 impl Row for MemberLine {
-    const OLD_KEYS: Renamed = old_names::MEMBER;
     const COLUMNS: &'static [&'static str] =
         &["NODE", "NAME", "ROLE", "STATE", "BEHIND", "PEERS AT", "CLIENTS AT", "VERSION"];
 
@@ -311,10 +306,10 @@ pub(crate) async fn run(args: ClusterArgs, format: Format) -> Result<Exit, Failu
         #[cfg(feature = "server")]
         Verb::Recover(args) => recover::run(args, format),
         Verb::Status => {
-            let (info, versions) = seen(&args.connection).await?;
-            let card = ClusterCard::new(&info, &versions);
+            let info = seen(&args.connection).await?;
+            let card = ClusterCard::new(&info);
             output::card(format, &card)?;
-            for node in &versions.outdated {
+            for node in info.members.iter().filter(|member| member.outdated).map(|member| member.node_id) {
                 output::say(format!(
                     "warning: node {node} cannot read the cluster's format, and replicates nothing: upgrade it"
                 ));
@@ -322,9 +317,9 @@ pub(crate) async fn run(args: ClusterArgs, format: Format) -> Result<Exit, Failu
             card.trouble().map_or(Ok(Exit::Ok), Err)
         }
         Verb::Members => {
-            let (info, versions) = seen(&args.connection).await?;
-            output::list(format, &MemberLine::of(&info, &versions))?;
-            if let Some(trouble) = ClusterCard::new(&info, &versions).trouble() {
+            let info = seen(&args.connection).await?;
+            output::list(format, &MemberLine::of(&info))?;
+            if let Some(trouble) = ClusterCard::new(&info).trouble() {
                 output::say(format!("warning: {}", trouble.what));
             }
             Ok(Exit::Ok)
@@ -401,14 +396,13 @@ fn find(info: &ClusterInfo, said: &str) -> Result<ClusterMember, Failure> {
 
 /// The cluster as its leader sees it. If the node that answers knows no leader, it may be the only one that is cut off,
 /// so the other nodes are asked too.
-async fn seen(connection: &Connection) -> Result<(ClusterInfo, ClusterVersions), Failure> {
-    let (info, versions) = connection.client()?.admin().cluster_with_versions().await?;
+async fn seen(connection: &Connection) -> Result<ClusterInfo, Failure> {
+    let info = connection.client()?.admin().cluster().await?;
     if info.leader_id.is_some() {
-        return Ok((info, versions));
+        return Ok(info);
     }
-    let with_leader = async |client: Client| {
-        client.admin().cluster_with_versions().await.ok().filter(|(info, _)| info.leader_id.is_some())
-    };
+    let with_leader =
+        async |client: Client| client.admin().cluster().await.ok().filter(|info| info.leader_id.is_some());
     let hasty = connection.with_timeout(connection.timeout.min(ASK));
     for address in &connection.addresses {
         if let Some(seen) = with_leader(hasty.to_only(address).client()?).await {
@@ -423,5 +417,5 @@ async fn seen(connection: &Connection) -> Result<(ClusterInfo, ClusterVersions),
             return Ok(seen);
         }
     }
-    Ok((info, versions))
+    Ok(info)
 }

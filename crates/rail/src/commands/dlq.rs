@@ -6,12 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use ticketrail_client::{Client, Error, MessageInfo, Peek, QueueConfig, QueueDetails, Reason};
+use ticketrail_client::{Client, Error, MessageInfo, Peek, QueueConfig, QueueInfo, Reason};
 
 use super::msg::{Seen, State, looked_at_some, sort_for_sending};
 use crate::connect::{Connection, Scope};
 use crate::exit::{Exit, Failure};
-use crate::old_names::{self, Renamed};
 use crate::output::{self, Format, Row, millis, short};
 use crate::view::dead_letter::{CauseLine, RedriveCard};
 use crate::view::message::DeadLine;
@@ -85,7 +84,6 @@ struct DlqLine {
 }
 
 impl Row for DlqLine {
-    const OLD_KEYS: Renamed = old_names::DEAD_LETTER_QUEUE;
     const COLUMNS: &'static [&'static str] = &["NAME", "MESSAGES", "OLDEST", "SOURCES"];
 
     fn cells(&self) -> Vec<String> {
@@ -100,7 +98,7 @@ impl Row for DlqLine {
 
 /// The dead-letter queues among `queues`: those that another queue names, and those with dead letters whose source was
 /// deleted or has another dead-letter queue now.
-fn dead_letter_queues(queues: &[QueueDetails], scope: Scope) -> Vec<DlqLine> {
+fn dead_letter_queues(queues: &[QueueInfo], scope: Scope) -> Vec<DlqLine> {
     let mut sources = sources(queues);
     queues
         .iter()
@@ -122,7 +120,7 @@ fn dead_letter_queues(queues: &[QueueDetails], scope: Scope) -> Vec<DlqLine> {
 }
 
 /// The dead-letter queues that `queues` name, by namespace and name, each with its sources. They may not exist yet.
-fn sources(queues: &[QueueDetails]) -> BTreeMap<(String, String), Vec<String>> {
+fn sources(queues: &[QueueInfo]) -> BTreeMap<(String, String), Vec<String>> {
     let mut sources: BTreeMap<_, Vec<String>> = BTreeMap::new();
     for queue in queues {
         let name = (queue.namespace.clone(), dead_letter_queue(&queue.name, &queue.settings));
@@ -132,13 +130,13 @@ fn sources(queues: &[QueueDetails]) -> BTreeMap<(String, String), Vec<String>> {
 }
 
 /// Whether dead letters have ever come to this queue. Other messages come from elsewhere only by a redrive.
-fn holds_dead_letters(queue: &QueueDetails) -> bool {
+fn holds_dead_letters(queue: &QueueInfo) -> bool {
     queue.stats.moved_in > queue.stats.redriven
 }
 
 /// Finds the dead-letter queue for `queue` in one namespace: the queue itself, or its dead-letter queue. `None`: there
 /// is no such queue.
-fn meant(queue: &str, queues: &[QueueDetails]) -> Option<String> {
+fn meant(queue: &str, queues: &[QueueInfo]) -> Option<String> {
     let info = queues.iter().find(|info| info.name == queue);
     if sources(queues).keys().any(|(_, name)| name == queue) || info.is_some_and(holds_dead_letters) {
         return Some(queue.to_owned());
@@ -212,45 +210,27 @@ struct Found {
     /// Its messages. `None`: it does not exist yet. The first dead letter creates it.
     depth: Option<u64>,
     /// The queues of its namespace that the caller may view.
-    queues: Vec<QueueDetails>,
+    queues: Vec<QueueInfo>,
 }
 
 /// The dead-letter queue for `queue`: the queue itself, or its dead-letter queue.
 async fn find(client: &Client, queue: &str) -> Result<Found, Error> {
     let admin = client.admin();
-    let queues = match admin.describe_queues().await {
-        // A server up to 0.3.0 lists nothing for a token with some names.
-        Err(error) if error.reason() == Some(&Reason::PermissionDenied) => with_dead_letters(client, queue).await?,
-        queues => queues?,
-    };
+    let queues = admin.queues().await?;
     let name = match meant(queue, &queues) {
         Some(name) => name,
         // If the queue does not exist, this call fails and says so.
-        None => dead_letter_queue(queue, &admin.describe_queue(queue).await?.settings),
+        None => dead_letter_queue(queue, &admin.queue(queue).await?.settings),
     };
     let depth = match queues.iter().find(|info| info.name == name) {
         Some(info) => Some(info.stats.depth()),
         // The list also lacks it if the caller may not view it.
-        None => match admin.describe_queue(&name).await {
+        None => match admin.queue(&name).await {
             Err(error) if error.reason() == Some(&Reason::QueueNotFound) => None,
             info => Some(info?.stats.depth()),
         },
     };
     Ok(Found { name, depth, queues })
-}
-
-/// A queue and its dead-letter queue, if they exist.
-async fn with_dead_letters(client: &Client, queue: &str) -> Result<Vec<QueueDetails>, Error> {
-    let admin = client.admin();
-    let mut found = vec![admin.describe_queue(queue).await?];
-    let dead = found.iter().map(|info| dead_letter_queue(queue, &info.settings)).find(|name| name != queue);
-    if let Some(dead) = dead {
-        match admin.describe_queue(&dead).await {
-            Err(error) if error.reason() == Some(&Reason::QueueNotFound) => {}
-            info => found.push(info?),
-        }
-    }
-    Ok(found)
 }
 
 async fn causes(client: &Client, queue: &str, format: Format) -> Result<(), Failure> {
@@ -326,8 +306,8 @@ mod tests {
 
     const HERE: Scope = Scope { all_namespaces: false };
 
-    fn queue(name: &str, dead_letters: &str, ready: u64) -> QueueDetails {
-        let mut queue = QueueDetails::default();
+    fn queue(name: &str, dead_letters: &str, ready: u64) -> QueueInfo {
+        let mut queue = QueueInfo::default();
         (queue.namespace, queue.name, queue.id) = ("default".to_owned(), name.to_owned(), 1);
         queue.settings = QueueConfig::default().dead_letter_queue(dead_letters.to_owned());
         queue.stats.ready = ready;

@@ -35,8 +35,8 @@ async fn find(client: &Client, text: &str, limit: usize, oldest_first: bool, for
     loop {
         let call = client.admin().find(text);
         let page = match next.take() {
-            Some(token) => call.after(token).details().await?,
-            None => call.details().await?,
+            Some(token) => call.after(token).await?,
+            None => call.await?,
         };
         if !page.sagas.is_empty() && !std::mem::replace(&mut has_sagas, true) {
             // Sagas come first. A list has what the search lacks: a choice of order, and their current steps.

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use serde_json::{Map, Value};
-use ticketrail_client::{Admin, NamespaceDetails, QueueConfig};
+use ticketrail_client::{Admin, NamespaceInfo, QueueConfig};
 
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;
@@ -65,7 +65,7 @@ struct NamespaceView {
 }
 
 impl NamespaceView {
-    fn new(info: NamespaceDetails) -> Self {
+    fn new(info: NamespaceInfo) -> Self {
         Self {
             name: info.name,
             configured: info.configured,
@@ -114,17 +114,17 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
             }
             let mut makes = auto_create.unwrap_or(true);
             if !reset {
-                let found = admin.describe_namespace(&name).await?;
+                let found = admin.namespace(&name).await?;
                 settings::fill(&mut defaults, &found.defaults);
                 makes = auto_create.unwrap_or(found.auto_create);
             }
-            admin.set_namespace_with(&name, defaults.clone(), makes).await?;
+            admin.set_namespace(&name, defaults.clone(), makes).await?;
             key_advice::warn_of_defaults(&name, &defaults);
             show(&admin, &name, format).await
         }
         Verb::Show { name } => show(&admin, &name, format).await,
         Verb::Ls => {
-            let lines: Vec<_> = admin.describe_namespaces().await?.into_iter().map(NamespaceView::new).collect();
+            let lines: Vec<_> = admin.namespaces().await?.into_iter().map(NamespaceView::new).collect();
             output::list(format, &lines)?;
             if lines.is_empty() {
                 output::say("no namespace has defaults of its own: all have the built-in ones");
@@ -141,7 +141,7 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
 }
 
 async fn show(admin: &Admin, name: &str, format: Format) -> Result<Exit, Failure> {
-    let view = NamespaceView::new(admin.describe_namespace(name).await?);
+    let view = NamespaceView::new(admin.namespace(name).await?);
     output::card(format, &view)?;
     if !view.configured {
         output::say(format!("namespace {name} is not configured: it has the built-in defaults"));

@@ -140,20 +140,20 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
     let admin = client.admin();
     match verb {
         Verb::Create { queue, settings, if_not_exists } => {
-            match admin.create_queue_with(&queue, (*settings).into()).await {
+            match admin.create_queue(&queue, (*settings).into()).await {
                 Err(Error::Refused(refusal)) if if_not_exists && refusal.reason == Reason::QueueExists => {
                     output::say(format!("queue {queue} already exists"));
                 }
                 made => {
                     made?;
-                    key_advice::warn_of_queue(&admin, &admin.describe_queue(&queue).await?).await?;
+                    key_advice::warn_of_queue(&admin, &admin.queue(&queue).await?).await?;
                 }
             }
             changed(&admin, &queue, format).await
         }
         Verb::Ls { scope, stale_ok } => {
             let list = scope.list(&admin);
-            let queues = if stale_ok { list.stale_ok() } else { list }.all_details().await?;
+            let queues = if stale_ok { list.stale_ok() } else { list }.all_pages().await?;
             let lines: Vec<QueueLine> = queues.iter().map(|queue| QueueLine::new(queue, scope)).collect();
             output::list(format, &lines)?;
             if lines.is_empty() {
@@ -170,8 +170,8 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
                 return Err(Failure::usage("expected a setting to change, but none is given", "see --help"));
             }
             let sets_key_by = crate::settings::has_key_by(&settings);
-            admin.update_queue_with(&queue, settings).await?;
-            let updated = admin.describe_queue(&queue).await?;
+            admin.update_queue(&queue, settings).await?;
+            let updated = admin.queue(&queue).await?;
             key_advice::warn_of_queue(&admin, &updated).await?;
             if sets_key_by && let Some(note) = keys::older_messages(&updated) {
                 output::say(note);
@@ -179,7 +179,7 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
             changed(&admin, &queue, format).await
         }
         Verb::Delete { queue, sure, if_exists } => {
-            let info = match admin.describe_queue(&queue).await {
+            let info = match admin.queue(&queue).await {
                 Err(Error::Refused(refusal)) if if_exists && refusal.reason == Reason::QueueNotFound => {
                     output::say(format!("queue {queue} does not exist"));
                     return Ok(Exit::Ok);
@@ -199,7 +199,7 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
         }
         Verb::Purge { queue, key: Some(key), sure } => purge_key::run(client, queue, key, &sure, format).await,
         Verb::Purge { queue, key: None, sure } => {
-            let stats = admin.describe_queue(&queue).await?.stats;
+            let stats = admin.queue(&queue).await?.stats;
             let free = stats.depth() - stats.leased;
             warn_of_sagas(&admin, &queue).await?;
             confirm(
@@ -257,12 +257,12 @@ async fn changed(admin: &Admin, queue: &str, format: Format) -> Result<Exit, Fai
         return show(admin, queue, format).await;
     }
     let scope = Scope { all_namespaces: false };
-    output::list(format, &[QueueLine::new(&admin.queue_details(queue).await?, scope)])?;
+    output::list(format, &[QueueLine::new(&admin.queue_with_workers(queue).await?, scope)])?;
     Ok(Exit::Ok)
 }
 
 async fn show(admin: &Admin, queue: &str, format: Format) -> Result<Exit, Failure> {
-    let queue = admin.queue_details(queue).await?;
+    let queue = admin.queue_with_workers(queue).await?;
     let workers = WorkersView::new(&queue);
     output::card(format, &QueueCard::new(queue, workers))?;
     Ok(Exit::Ok)

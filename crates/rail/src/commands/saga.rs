@@ -69,8 +69,7 @@ enum Verb {
         /// The output of the step, which is passed to later steps
         #[arg(long, value_name = "TEXT", conflicts_with_all = ["fail", "undo", "give_up"])]
         result: Option<String>,
-        /// Record a failure with this code. This gives up a step that is stuck already, unless the code and the reason are those
-        /// that made it stuck
+        /// Record a failure with this code. A step that is stuck stays so: see --give-up
         #[arg(long, value_name = "CODE")]
         fail: Option<String>,
         /// Give up a stuck step: the later steps run without it. If it is the pivot, the saga is undone
@@ -129,7 +128,7 @@ impl Which {
 
     /// What has come of a change of a step: the answer says only that it was made.
     async fn changed_step(self, client: &Client, step: String, undo: bool, done: Done, repeat: bool) -> Changed {
-        let now = self.of(client).get(&self.id).details().await;
+        let now = self.of(client).get(&self.id).await;
         let changed = Changed { step: Some(step), undo, repeat, ..self.changed(done) };
         // The change is made, even if this look fails.
         if let Ok(saga) = now { changed.now(&saga) } else { changed }

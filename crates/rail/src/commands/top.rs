@@ -6,13 +6,12 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;
-use ticketrail_client::{Client, Error, QueueDetails, stop_signal};
+use ticketrail_client::{Client, Error, QueueInfo, stop_signal};
 use tokio::sync::oneshot;
 
 use crate::clock::monotonic;
 use crate::connect::{Connection, Scope};
 use crate::exit::{Exit, Failure};
-use crate::old_names::{self, Renamed};
 use crate::output::{self, Format, Row, millis, short};
 use crate::parse;
 use crate::view::queue::{marked, rate_text};
@@ -62,12 +61,12 @@ const NAME_LEAST: usize = 8;
 /// The state of the queues at one moment.
 struct Look {
     at: Instant,
-    queues: Vec<QueueDetails>,
+    queues: Vec<QueueInfo>,
 }
 
 impl Look {
     async fn take(client: &Client, scope: Scope) -> Result<Self, Error> {
-        let queues = scope.list(&client.admin()).all_details().await?;
+        let queues = scope.list(&client.admin()).all_pages().await?;
         Ok(Self { at: monotonic(), queues })
     }
 }
@@ -103,9 +102,9 @@ struct TopLine {
 
 impl TopLine {
     /// The rates of a queue between two updates, `seconds` apart. A new queue has no rates yet.
-    fn new(queue: &QueueDetails, before: Option<&QueueDetails>, seconds: f64, scope: Scope) -> Self {
-        let came = |queue: &QueueDetails| queue.stats.enqueued.saturating_add(queue.stats.moved_in);
-        let rate = |count: fn(&QueueDetails) -> u64, now: u64| match before {
+    fn new(queue: &QueueInfo, before: Option<&QueueInfo>, seconds: f64, scope: Scope) -> Self {
+        let came = |queue: &QueueInfo| queue.stats.enqueued.saturating_add(queue.stats.moved_in);
+        let rate = |count: fn(&QueueInfo) -> u64, now: u64| match before {
             Some(before) if seconds > 0.0 => now.saturating_sub(count(before)) as f64 / seconds,
             Some(_) | None => 0.0,
         };
@@ -139,7 +138,6 @@ impl TopLine {
 }
 
 impl Row for TopLine {
-    const OLD_KEYS: Renamed = old_names::QUEUE_LINE;
     const COLUMNS: &'static [&'static str] =
         &["NAME", "READY", "LEASED", "DELAYED", "BLOCKED", "OLDEST", "IN/S", "OUT/S", "DEAD"];
 
@@ -160,9 +158,9 @@ impl Row for TopLine {
 
 /// The lines for two updates, sorted, at most `limit`.
 fn lines(before: &Look, now: &Look, &TopArgs { sort, limit, scope, .. }: &TopArgs) -> Vec<TopLine> {
-    let known: BTreeMap<u64, &QueueDetails> = before.queues.iter().map(|queue| (queue.id, queue)).collect();
+    let known: BTreeMap<u64, &QueueInfo> = before.queues.iter().map(|queue| (queue.id, queue)).collect();
     let seconds = now.at.saturating_duration_since(before.at).as_secs_f64();
-    let line = |queue: &QueueDetails| TopLine::new(queue, known.get(&queue.id).copied(), seconds, scope);
+    let line = |queue: &QueueInfo| TopLine::new(queue, known.get(&queue.id).copied(), seconds, scope);
     let mut lines: Vec<TopLine> = now.queues.iter().map(line).collect();
     // The sort is stable, so equal queues stay in alphabetical order.
     match sort {
@@ -311,8 +309,8 @@ mod tests {
         top: TopArgs,
     }
 
-    fn queue(name: &str, id: u64, stats: QueueCounters) -> QueueDetails {
-        let mut queue = QueueDetails::default();
+    fn queue(name: &str, id: u64, stats: QueueCounters) -> QueueInfo {
+        let mut queue = QueueInfo::default();
         (queue.namespace, queue.name, queue.id) = ("default".to_owned(), name.to_owned(), id);
         queue.stats = stats;
         queue

@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use ticketrail_client::command_line::command_in;
 use ticketrail_client::{
-    Client, Error, EventFilter, EventPosition, NewEvent, OnFull, Published, Reason, TagCondition, TopicDetails,
+    Client, Error, EventFilter, EventPosition, NewEvent, OnFull, Published, Reason, TagCondition, TopicInfo,
 };
 
 use self::lack::Lack;
@@ -235,9 +235,9 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
                 output::say(format!("topic {topic} does not exist"));
                 return Ok(Exit::Ok);
             }
-            let details = admin.topic_details(&topic).await?;
-            let kept = details.kept.map(|kept| format!("{} kept events and ", kept.events)).unwrap_or_default();
-            let subscriptions = details.subscriptions.len();
+            let info = admin.topic(&topic).await?;
+            let kept = info.kept.map(|kept| format!("{} kept events and ", kept.events)).unwrap_or_default();
+            let subscriptions = info.subscriptions.len();
             let hidden = if admin.views_all_names().await? { "" } else { ", and any that you may not view" };
             let question =
                 format!("delete topic {topic} with its {kept}{subscriptions} subscriptions{hidden}? their queues stay");
@@ -253,7 +253,7 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
 async fn subscribe(client: &Client, args: Subscribe, format: Format) -> Result<Exit, Failure> {
     let Subscribe { topic, queue, types, tags, all_events, on_full, from, create } = args;
     let before = match client.admin().topic(&topic).await {
-        Ok((_, subscriptions)) => subscriptions.into_iter().find(|known| known.queue == queue),
+        Ok(info) => info.subscriptions.into_iter().find(|known| known.queue == queue),
         Err(error) if error.reason() == Some(&Reason::TopicNotFound) => {
             if !create {
                 return Err(mistyped(client, &topic).await?);
@@ -279,18 +279,18 @@ async fn subscribe(client: &Client, args: Subscribe, format: Format) -> Result<E
         Some(from) => admin.subscribe_from(&topic, &queue, filter, on_full, from).await?,
         None => admin.subscribe(&topic, &queue, filter, on_full).await?,
     };
-    let mut details = admin.topic_details(&topic).await?;
+    let mut info = admin.topic(&topic).await?;
     if let Some(mut lack) = lack {
-        details.cursors.iter_mut().filter(|cursor| cursor.queue == queue).for_each(|cursor| lack.share_with(cursor));
+        info.cursors.iter_mut().filter(|cursor| cursor.queue == queue).for_each(|cursor| lack.share_with(cursor));
         lack.say();
     }
-    print(details, format)
+    print(info, format)
 }
 
 /// The topic, if it exists.
-async fn existing(client: &Client, topic: &str) -> Result<Option<TopicDetails>, Error> {
-    match client.admin().topic_details(topic).await {
-        Ok(details) => Ok(Some(details)),
+async fn existing(client: &Client, topic: &str) -> Result<Option<TopicInfo>, Error> {
+    match client.admin().topic(topic).await {
+        Ok(info) => Ok(Some(info)),
         Err(error) if error.reason() == Some(&Reason::TopicNotFound) => Ok(None),
         Err(error) => Err(error),
     }
@@ -317,7 +317,7 @@ async fn create(
         changes.push(format!("retention {} -> {}", retention_text(old), retention_text(new)));
     }
     client.admin().create_topic(topic, dedup_window).await?;
-    let Some(old_window) = before.map(|before| before.info.dedup_window) else { return Ok(()) };
+    let Some(old_window) = before.map(|before| before.dedup_window) else { return Ok(()) };
     let new_window = dedup_window.filter(|new| *new != old_window);
     changes.extend(new_window.map(|new| format!("dedup window {} -> {}", short(old_window), short(new))));
     output::say(match changes.is_empty() {
@@ -351,12 +351,11 @@ fn near<'a>(meant: &str, names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
 }
 
 async fn show(client: &Client, topic: &str, format: Format) -> Result<Exit, Failure> {
-    print(client.admin().topic_details(topic).await?, format)
+    print(client.admin().topic(topic).await?, format)
 }
 
-fn print(details: TopicDetails, format: Format) -> Result<Exit, Failure> {
-    let TopicDetails { info, subscriptions, kept, cursors, .. } = details;
-    output::card(format, &TopicCard::new(info, subscriptions).keeping(kept, &cursors))?;
+fn print(info: TopicInfo, format: Format) -> Result<Exit, Failure> {
+    output::card(format, &TopicCard::new(info))?;
     Ok(Exit::Ok)
 }
 

@@ -168,7 +168,7 @@ impl Run {
         let admin = self.client()?.admin();
         for stage in Stage::ALL {
             let settings = QueueConfig::default().lease(LEASE).backoff_cap(BACKOFF_CAP);
-            admin.create_queue_with(stage.queue(), settings).await.context("making the queues")?;
+            admin.create_queue(stage.queue(), settings).await.context("making the queues")?;
             for _ in 0..WORKERS {
                 self.start_worker(stage)?;
             }
@@ -304,7 +304,7 @@ impl Run {
         let client = self.client()?;
         let mut books = BTreeMap::new();
         for stage in Stage::ALL {
-            let stats = client.admin().describe_queue(stage.queue()).await?.stats;
+            let stats = client.admin().queue(stage.queue()).await?.stats;
             let dead_letters = dead_letters(&client, stage, self.orders.len() + 1).await?;
             let (depth, enqueued, acked) = (stats.depth(), stats.enqueued, stats.acked);
             books.insert(stage, Books { dead_letters, depth, enqueued, acked });
@@ -342,7 +342,7 @@ async fn dead_letters(client: &Client, stage: Stage, limit: usize) -> anyhow::Re
     let messages = match looked {
         // This queue exists only after the first dead letter.
         Err(Error::Refused(refusal)) if refusal.reason == Reason::QueueNotFound => Vec::new(),
-        looked => looked?.messages.into_iter().map(|message| message.info).collect(),
+        looked => looked?.messages,
     };
     let order = |info: MessageInfo| {
         let order = info.message.tags.get("order").context("a dead letter without the tag `order`")?;

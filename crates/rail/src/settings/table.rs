@@ -10,7 +10,6 @@ use ticketrail_client::QueueConfig;
 
 use super::rule::Rules;
 use super::{Form, SETTINGS, Setting, named};
-use crate::old_names::FILE_KEYS;
 
 /// The values by their names in the file.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
@@ -75,7 +74,7 @@ impl<'de> Deserialize<'de> for QueueTable {
     }
 }
 
-/// Reads a table that may have these names, and the deprecated names of settings.
+/// Reads a table that may have these names.
 #[derive(Clone, Copy)]
 struct Known(&'static [&'static str]);
 
@@ -114,8 +113,7 @@ impl<'de> DeserializeSeed<'de> for Known {
         if written == KEYS && self.0.contains(&KEYS) {
             return Ok(Name::Keys);
         }
-        let name = FILE_KEYS.iter().find(|(old, _)| *old == written).map_or(written.as_str(), |(_, new)| new);
-        let setting = named(name).map_err(|_| D::Error::unknown_field(&written, self.0))?;
+        let setting = named(&written).map_err(|_| D::Error::unknown_field(&written, self.0))?;
         Ok(Name::Setting { written, setting })
     }
 }

@@ -1,6 +1,6 @@
 //! The rules of keys in a file, and how they differ from those of the server.
 
-use ticketrail_client::{QueueConfig, QueueDetails};
+use ticketrail_client::{QueueConfig, QueueInfo};
 
 use super::{Action, Change, There, compare};
 use crate::settings::has_key_by;
@@ -23,7 +23,7 @@ pub(super) fn check(rules: &Rules) -> Result<(), String> {
 }
 
 /// A queue as an export has it, and what that leaves out: without `key_by`, a new queue would refuse rules and limits of keys.
-pub(super) fn table(queue: &QueueDetails, there: &There) -> (QueueTable, Vec<&'static str>) {
+pub(super) fn table(queue: &QueueInfo, there: &There) -> (QueueTable, Vec<&'static str>) {
     let defaults = &there.namespace.defaults;
     let mut settings = Table::of(&queue.settings, defaults);
     let keys = there.rules.get(&queue.name).filter(|rules| !rules.is_empty());

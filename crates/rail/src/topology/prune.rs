@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ticketrail_client::{QueueConfig, QueueDetails};
+use ticketrail_client::{QueueConfig, QueueInfo};
 
 use super::workflows::Pruned;
 use super::{Action, Change, There, Wanted, topics};
@@ -15,7 +15,7 @@ const ROOMY_NAME_BYTES: usize = 196;
 pub(super) fn deletions(there: &There, wanted: &Wanted) -> Vec<Change> {
     let pruned = wanted.workflows.pruned(there);
     let kept = kept_now(there, wanted, &pruned);
-    let change = |queue: &QueueDetails| Change {
+    let change = |queue: &QueueInfo| Change {
         action: Action::DeleteQueue { queue: queue.name.clone(), messages: queue.stats.depth() },
         namespace: there.namespace.name.clone(),
         differences: Vec::new(),
@@ -59,10 +59,9 @@ fn kept(there: &There, wanted: &Wanted, used: &BTreeSet<String>, after_changes: 
 
 /// Whether only a dead letter can create this queue: its name is too long to be given without a dead-letter queue of its own.
 /// An export leaves it to the queue that implies it.
-pub(super) fn is_only_implied(queue: &QueueDetails, all: &[QueueDetails]) -> bool {
-    let implies = |other: &QueueDetails| {
-        other.name != queue.name && dead_letter_queue(&other.name, &other.settings) == queue.name
-    };
+pub(super) fn is_only_implied(queue: &QueueInfo, all: &[QueueInfo]) -> bool {
+    let implies =
+        |other: &QueueInfo| other.name != queue.name && dead_letter_queue(&other.name, &other.settings) == queue.name;
     queue.name.len() > ROOMY_NAME_BYTES && named(&queue.settings).is_none() && all.iter().any(implies)
 }
 

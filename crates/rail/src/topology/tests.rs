@@ -37,16 +37,16 @@ fn topology(text: &str, syntax: Syntax) -> Result<Topology, String> {
     Ok(topology)
 }
 
-fn queue(namespace: &str, name: &str, settings: QueueConfig) -> QueueDetails {
-    let mut queue = QueueDetails::default();
+fn queue(namespace: &str, name: &str, settings: QueueConfig) -> QueueInfo {
+    let mut queue = QueueInfo::default();
     (queue.namespace, queue.name, queue.id) = (namespace.to_owned(), name.to_owned(), 1);
     queue.settings = settings;
     queue.stats.ready = 12;
     queue
 }
 
-pub(super) fn there(name: &str, queues: Vec<QueueDetails>) -> There {
-    let mut namespace = NamespaceDetails::default();
+pub(super) fn there(name: &str, queues: Vec<QueueInfo>) -> There {
+    let mut namespace = NamespaceInfo::default();
     (namespace.name, namespace.auto_create) = (name.to_owned(), true);
     There {
         namespace,

@@ -144,15 +144,15 @@ impl SubscriptionTable {
     }
 }
 
-/// A topic of the server, with its subscriptions and its retention.
-pub(crate) type FoundTopic = (TopicInfo, Vec<Subscription>, Option<Retention>);
-
 /// The topics of the server, as a file has them.
-pub(super) fn tables(found: &[FoundTopic]) -> Topics {
-    let table = |(info, subscriptions, retention): &FoundTopic| {
-        let subscriptions = subscriptions.iter().map(|it| (it.queue.clone(), SubscriptionTable::of(it)));
+pub(super) fn tables(found: &[TopicInfo]) -> Topics {
+    let table = |info: &TopicInfo| {
+        let subscriptions = info.subscriptions.iter().map(|it| (it.queue.clone(), SubscriptionTable::of(it)));
         let dedup_window = Some(Span(info.dedup_window));
-        let retention = retention.map(|it| RetentionTable { max_age: Span(it.max_age), max_bytes: Size(it.max_bytes) });
+        let retention = info
+            .kept
+            .map(|kept| kept.retention)
+            .map(|it| RetentionTable { max_age: Span(it.max_age), max_bytes: Size(it.max_bytes) });
         (info.name.clone(), TopicTable { dedup_window, retention, subscriptions: subscriptions.collect() })
     };
     found.iter().map(table).collect()
@@ -185,12 +185,12 @@ impl Wanted {
     }
 
     /// The changes that turn the topic that was found into this one. With `prune`, subscriptions that are not wanted end.
-    pub(super) fn changes(&self, namespace: &str, topic: &str, found: Option<&FoundTopic>, prune: bool) -> Vec<Change> {
+    pub(super) fn changes(&self, namespace: &str, topic: &str, found: Option<&TopicInfo>, prune: bool) -> Vec<Change> {
         let change = |action, differences| Change { action, namespace: namespace.to_owned(), differences };
         let topic = topic.to_owned();
         let mut changes = Vec::new();
         let text = |window: Duration| humantime::format_duration(window).to_string();
-        let known_window = found.map(|(info, ..)| info.dedup_window);
+        let known_window = found.map(|info| info.dedup_window);
         let new_window = self.dedup_window.filter(|window| Some(*window) != known_window);
         if found.is_none() || new_window.is_some() {
             let difference = new_window.map(|to| Difference {
@@ -202,13 +202,13 @@ impl Wanted {
                 Action::SetTopic { topic: topic.clone(), dedup_window: self.dedup_window, is_new: found.is_none() };
             changes.push(change(action, difference.into_iter().collect()));
         }
-        let known_retention = found.and_then(|(.., retention)| *retention);
+        let known_retention = found.and_then(|info| info.kept).map(|kept| kept.retention);
         if let Some(retention) = self.retention.filter(|wanted| Some(*wanted) != known_retention) {
             let (from, to) = (Some(retention_text(known_retention)), Some(retention_text(Some(retention))));
             let difference = Difference { setting: "retention", from, to };
             changes.push(change(Action::SetRetention { topic: topic.clone(), retention }, vec![difference]));
         }
-        let known = found.map(|(_, subscriptions, _)| subscriptions.as_slice()).unwrap_or_default();
+        let known = found.map(|info| info.subscriptions.as_slice()).unwrap_or_default();
         for (queue, wanted) in &self.subscriptions {
             let before = known.iter().find(|it| it.queue == *queue).map(SubscriptionTable::of);
             if before.as_ref() == Some(wanted) {
@@ -236,9 +236,6 @@ impl Wanted {
 
 #[cfg(test)]
 mod tests {
-    use std::time::SystemTime;
-
-    use ticketrail_client::TopicStats;
 
     use super::super::ChangeLine;
     use super::*;
@@ -261,16 +258,11 @@ mod tests {
         Wanted::read(topics.remove("order-events").expect("a topic"))
     }
 
-    fn found(subscriptions: Vec<Subscription>) -> FoundTopic {
-        let info = TopicInfo {
-            namespace: "shop".into(),
-            name: "order-events".into(),
-            created_at: SystemTime::UNIX_EPOCH,
-            dedup_window: Duration::from_secs(3_600),
-            subscription_count: 0,
-            stats: TopicStats::default(),
-        };
-        (info, subscriptions, None)
+    fn found(subscriptions: Vec<Subscription>) -> TopicInfo {
+        let mut info = TopicInfo::default();
+        (info.namespace, info.name) = ("shop".into(), "order-events".into());
+        (info.dedup_window, info.subscriptions) = (Duration::from_secs(3_600), subscriptions);
+        info
     }
 
     fn said(changes: &[Change]) -> Vec<String> {

@@ -4,8 +4,8 @@ use std::time::SystemTime;
 
 use serde::Serialize;
 use ticketrail_client::command_line::{command, in_namespace, option};
-use ticketrail_client::saga::SagaDetails;
-use ticketrail_client::{FinishedMessage, First, FoundMessage, Listed, MessageState};
+use ticketrail_client::saga::SagaInfo;
+use ticketrail_client::{FinishedMessage, First, FoundMessage, MessageState};
 
 use super::hold::HeldByView;
 use super::saga_step::{StepLine, current_step, last_failure};
@@ -87,7 +87,7 @@ impl FindLine {
         }
     }
 
-    pub(crate) fn saga(saga: &SagaDetails) -> Self {
+    pub(crate) fn saga(saga: &SagaInfo) -> Self {
         let (key, phase) = (&saga.key, saga.phase.as_str());
         let shadow = if saga.shadow { "--shadow" } else { "" };
         let verb = format!("saga show{}", in_namespace(&key.namespace));
@@ -105,12 +105,12 @@ impl FindLine {
         }
     }
 
-    pub(crate) fn message(message: &Listed<FoundMessage>) -> Self {
+    pub(crate) fn message(message: &FoundMessage) -> Self {
         let state = message.state.map_or("other", MessageState::as_str);
         let kind = if message.dead_letter.is_some() { "dead_letter" } else { "message" };
         let show = command(&format!("msg get{}", in_namespace(&message.namespace)), &[&message.message_id], "");
         let available_at = message.available_at.map(timestamp);
-        let held_by = message.held_by.as_ref().map(|held_by| HeldByView::new(held_by, message.key_hold.as_ref()));
+        let held_by = message.held_by.as_ref().map(HeldByView::new);
         let text = match (&message.dead_letter, &available_at) {
             _ if !message.worker.is_empty() => format!("{state} by {}", message.worker),
             (Some(dead), _) if !dead.code.is_empty() => format!("{}: {}", dead.reason.as_str(), dead.code),
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn a_saga_is_shown_with_the_command_that_shows_more() {
         let mut info = saga(Phase::Running, Vec::new());
-        (info.info.key.id, info.info.key.namespace, info.info.phase_since) = ("o 1; id".into(), "shop".into(), at(9));
+        (info.key.id, info.key.namespace, info.phase_since) = ("o 1; id".into(), "shop".into(), at(9));
         let line = FindLine::saga(&info);
         assert_eq!(line.show, "rail saga show -n shop order 'o 1; id'");
         assert_eq!(&line.cells()[..2], ["saga", "order"]);

@@ -2,14 +2,13 @@
 
 use serde::Serialize;
 use serde_json::{Map, Value};
-use ticketrail_client::{LimitKind, Pause, QueueConfig, QueueCounters, QueueDetails};
+use ticketrail_client::{LimitKind, Pause, QueueConfig, QueueCounters, QueueInfo};
 
 use super::hold::{LimitView, held_by, limits};
 use super::key::KeyStatsView;
 use super::ms;
 use super::queue_workers::WorkersView;
 use crate::connect::Scope;
-use crate::old_names::{self, Renamed};
 use crate::output::{Card, Row, millis, short, timestamp};
 use crate::settings::SETTINGS;
 
@@ -46,7 +45,7 @@ pub(crate) struct QueueLine {
 
 impl QueueLine {
     /// A row for a queue in a list of `scope`.
-    pub(crate) fn new(queue: &QueueDetails, scope: Scope) -> Self {
+    pub(crate) fn new(queue: &QueueInfo, scope: Scope) -> Self {
         let oldest = queue.stats.oldest_ready_age;
         Self {
             shown: marked(queue, scope),
@@ -74,7 +73,6 @@ impl QueueLine {
 }
 
 impl Row for QueueLine {
-    const OLD_KEYS: Renamed = old_names::QUEUE_LINE;
     const COLUMNS: &'static [&'static str] = &["NAME", "READY", "LEASED", "DELAYED", "BLOCKED", "OLDEST", "DEAD"];
 
     fn cells(&self) -> Vec<String> {
@@ -91,12 +89,12 @@ impl Row for QueueLine {
 }
 
 /// Whether a queue delivers probes at most, because the breaker of a dependency is not closed.
-fn is_held(queue: &QueueDetails) -> bool {
+fn is_held(queue: &QueueInfo) -> bool {
     queue.limits.iter().any(|limit| limit.kind == LimitKind::Breaker)
 }
 
 /// A queue's name in a list of `scope`, marked with what keeps messages from coming in or going out.
-pub(crate) fn marked(queue: &QueueDetails, scope: Scope) -> String {
+pub(crate) fn marked(queue: &QueueInfo, scope: Scope) -> String {
     let marks = [
         (queue.pause.is_some(), "paused"),
         (is_held(queue), "held"),
@@ -121,11 +119,9 @@ pub(crate) struct QueueCard {
     pause: Option<PauseView>,
     limits: Vec<LimitView>,
     dead_letters: u64,
-    #[serde(serialize_with = "old_names::settings")]
     settings: Map<String, Value>,
     #[serde(skip)]
     said: QueueConfig,
-    #[serde(serialize_with = "old_names::stats")]
     stats: StatsView,
     #[serde(flatten)]
     workers: WorkersView,
@@ -187,7 +183,7 @@ struct StatsView {
 }
 
 impl QueueCard {
-    pub(crate) fn new(queue: QueueDetails, workers: WorkersView) -> Self {
+    pub(crate) fn new(queue: QueueInfo, workers: WorkersView) -> Self {
         let limits = limits(&queue);
         let mut said = queue.settings;
         said.dead_letter_queue = Some(dead_letter_queue(&queue.name, &said));
@@ -254,8 +250,6 @@ impl StatsView {
 }
 
 impl Card for QueueCard {
-    const OLD_KEYS: Renamed = old_names::QUEUE;
-
     fn fields(&self) -> Vec<(&'static str, String)> {
         let stats = &self.stats;
         let delivery = match &self.pause {
@@ -340,7 +334,7 @@ mod tests {
     fn a_card_shows_all_settings_and_what_has_no_bound() {
         let settings =
             QueueConfig::default().max_depth(0).lease(Duration::from_secs(30)).ttl(Duration::ZERO).shed(vec![]);
-        let mut info = QueueDetails::default();
+        let mut info = QueueInfo::default();
         (info.name, info.settings, info.dead_letters) = ("orders".to_owned(), settings, 1);
         (info.stats.blocked, info.stats.groups_blocked, info.stats.rate) = (3, 2, Some(2.5));
         let card = QueueCard::new(info, WorkersView::default());

@@ -1,7 +1,7 @@
 //! How the workers of a queue are printed.
 
 use serde::Serialize;
-use ticketrail_client::{QueueDetails, QueueWorker, QueueWorkers};
+use ticketrail_client::{QueueInfo, QueueWorker, QueueWorkers};
 
 use crate::output::timestamp;
 
@@ -27,10 +27,10 @@ struct WorkerView {
 }
 
 impl WorkersView {
-    pub(crate) fn new(queue: &QueueDetails) -> Self {
+    pub(crate) fn new(queue: &QueueInfo) -> Self {
         let summary = match (&queue.feeds_saga, &queue.workers) {
             (Some(definition), _) => format!("the cluster: it feeds the saga {definition}"),
-            (None, None) => "unknown: the leader did not answer, or runs an older version".to_owned(),
+            (None, None) => "unknown: the leader did not answer".to_owned(),
             (None, Some(known)) if known.no_worker => no_worker_text(known),
             (None, Some(known)) if known.workers.is_empty() => {
                 format!("none seen since {}", timestamp(known.known_since))

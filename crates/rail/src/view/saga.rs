@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use serde::Serialize;
-use ticketrail_client::saga::{DefinitionInfo, Phase, SagaCounts, SagaDetails, SagaEvent, SearchGap};
+use ticketrail_client::saga::{DefinitionInfo, Phase, SagaCounts, SagaEvent, SagaInfo, SearchGap};
 
 use super::saga_step::{StepLine, current_step, last_failure, past_attempts, payload};
 use super::saga_waits::{self, Around, Wait};
@@ -115,7 +115,7 @@ pub(crate) struct SagaLine {
 }
 
 impl SagaLine {
-    pub(crate) fn new(saga: &SagaDetails) -> Self {
+    pub(crate) fn new(saga: &SagaInfo) -> Self {
         Self {
             definition: saga.key.definition.clone(),
             id: saga.key.id.clone(),
@@ -217,7 +217,7 @@ struct SagaFailureView {
 
 impl SagaCard {
     /// `with_payloads`: the input and the outputs were asked for. `now` only decides which deadline is the next one.
-    pub(crate) fn new(info: &SagaDetails, around: &Around, with_payloads: bool, now: SystemTime) -> Self {
+    pub(crate) fn new(info: &SagaInfo, around: &Around, with_payloads: bool, now: SystemTime) -> Self {
         let (input, input_base64) = payload(&info.input, with_payloads);
         let waits = saga_waits::waits(info, around);
         let gap = |gap: &SearchGap| SearchGapView { path: gap.path.clone(), reason: gap.reason.clone() };
@@ -368,21 +368,23 @@ impl Row for EventLine {
 mod tests {
     use std::time::Duration;
 
-    use ticketrail_client::saga::{StepState, StepStatus};
+    use ticketrail_client::saga::StepState;
 
     use super::*;
-    use crate::view::saga_waits::tests::{at, saga, step};
+    use crate::view::saga_waits::tests::{at, saga, step, step_with};
 
     #[test]
     fn a_card_says_first_where_since_when_and_waiting_for_what() {
-        let queued = StepStatus {
-            queue: "payment".into(),
-            message_id: "1.2.m4.3".into(),
-            since: Some(at(5)),
-            window_remaining: Some(Duration::from_secs(50)),
-            ..step("pay", StepState::Live)
-        };
-        let done = StepStatus { since: Some(at(5)), output_bytes: 7, ..step("reserve", StepState::Done) };
+        let queued = step_with("pay", StepState::Live, |it| {
+            it.queue = "payment".into();
+            it.message_id = "1.2.m4.3".into();
+            it.since = Some(at(5));
+            it.window_remaining = Some(Duration::from_secs(50));
+        });
+        let done = step_with("reserve", StepState::Done, |it| {
+            it.since = Some(at(5));
+            it.output_bytes = 7;
+        });
         let info = saga(Phase::Running, vec![done, queued, step("accept", StepState::Live)]);
         let card = SagaCard::new(&info, &Around::default(), false, at(5));
         let lines: Vec<String> = card.fields().iter().map(|(name, value)| format!("{name} {value}")).collect();
@@ -406,7 +408,10 @@ mod tests {
 
     #[test]
     fn payloads_are_shown_if_they_were_asked_for() {
-        let paid = StepStatus { output: "hold 3".into(), output_bytes: 6, ..step("pay", StepState::Done) };
+        let paid = step_with("pay", StepState::Done, |it| {
+            it.output = "hold 3".into();
+            it.output_bytes = 6;
+        });
         let card = SagaCard::new(&saga(Phase::Completed, vec![paid]), &Around::default(), true, at(5));
         assert!(card.fields().contains(&("input", "espresso".to_owned())), "{card:?}");
         assert!(card.fields().contains(&("waits for", "nothing: it has ended".to_owned())), "{card:?}");

@@ -1,7 +1,7 @@
 //! What has come of a change of a saga.
 
 use serde::Serialize;
-use ticketrail_client::saga::{Phase, SagaDetails, StepDetails, StepState};
+use ticketrail_client::saga::{Phase, SagaInfo, StepState};
 
 use crate::output::Card;
 
@@ -66,8 +66,8 @@ impl Changed {
     }
 
     /// Adds where the saga and the step are after the change.
-    pub(crate) fn now(self, saga: &SagaDetails) -> Self {
-        let state = self.step.as_ref().and_then(|step| saga.step(step)).map(StepDetails::state_name);
+    pub(crate) fn now(self, saga: &SagaInfo) -> Self {
+        let state = self.step.as_ref().and_then(|step| saga.step(step)).map(|step| step.state.as_str());
         Self { state, ..self }.in_phase(saga.phase)
     }
 

@@ -1,7 +1,7 @@
 //! How the steps of a saga are printed, and those of its items.
 
 use serde::Serialize;
-use ticketrail_client::saga::{Item, SagaDetails, StepDetails, StepState};
+use ticketrail_client::saga::{Item, SagaInfo, StepState, StepStatus};
 
 use super::hold::HoldView;
 use super::message::{FailureView, LeaseView};
@@ -50,7 +50,7 @@ pub(crate) struct StepLine {
 }
 
 impl StepLine {
-    pub(super) fn new(step: &StepDetails, with_payloads: bool) -> Self {
+    pub(super) fn new(step: &StepStatus, with_payloads: bool) -> Self {
         let (output, output_base64) = payload(&step.output, with_payloads && !step.output.is_empty());
         let past = step.past.iter().map(|past| PastView {
             undo: past.undo,
@@ -69,7 +69,7 @@ impl StepLine {
         });
         Self {
             step: step.name.clone(),
-            state: step.state_name(),
+            state: step.state.as_str(),
             since: step.since.map(timestamp),
             queue: step.queue.clone(),
             message_id: step.message_id.clone(),
@@ -167,7 +167,7 @@ struct ItemsView {
 }
 
 /// The failed attempts of a step that are over, as text for people.
-pub(super) fn past_attempts(step: &StepDetails) -> impl Iterator<Item = String> {
+pub(super) fn past_attempts(step: &StepStatus) -> impl Iterator<Item = String> {
     step.past.iter().filter_map(|past| {
         let (last, undo) = (past.last_failure.as_ref()?, if past.undo { "the undo of " } else { "" });
         let worker = if last.worker.is_empty() { String::new() } else { format!(" (worker {})", last.worker) };
@@ -176,7 +176,7 @@ pub(super) fn past_attempts(step: &StepDetails) -> impl Iterator<Item = String> 
 }
 
 /// Where a saga is in a list: its first open step, and the trouble that it has.
-pub(super) fn current_step(saga: &SagaDetails) -> String {
+pub(super) fn current_step(saga: &SagaInfo) -> String {
     let Some(first) = saga.current.first() else { return String::new() };
     let flags = [
         (first.state == StepState::Stuck, "stuck"),
@@ -192,7 +192,7 @@ pub(super) fn current_step(saga: &SagaDetails) -> String {
 }
 
 /// The last failure of a step, for a table.
-pub(super) fn last_failure(step: &StepDetails) -> String {
+pub(super) fn last_failure(step: &StepStatus) -> String {
     let past = step.past.iter().rev().find_map(|past| past.last_failure.as_ref());
     step.last_failure.as_ref().or(past).map(|last| cut(&failure(last), FAILURE_WIDTH)).unwrap_or_default()
 }

@@ -1,7 +1,7 @@
 //! Steps of sagas that need a person.
 
 use serde::Serialize;
-use ticketrail_client::saga::{SagaDetails, StepDetails, StepState};
+use ticketrail_client::saga::{SagaInfo, StepState, StepStatus};
 
 use super::saga_waits::{Around, Help, all_steps, why_stuck};
 use crate::output::{Row, cut, timestamp};
@@ -40,15 +40,15 @@ pub(crate) struct StuckLine {
 }
 
 /// Whether the last end of a step has left its outcome unknown.
-fn has_ended_in_doubt(saga: &SagaDetails, step: &StepDetails) -> bool {
+fn has_ended_in_doubt(saga: &SagaInfo, step: &StepStatus) -> bool {
     let mut events = saga.events.iter().filter(|event| event.step == step.name).map(|event| event.event_type.as_str());
     events.rfind(|event| matches!(*event, "step_unknown" | "step_failed" | "step_done")) == Some("step_unknown")
 }
 
 impl StuckLine {
     /// One line for each stuck step of a saga.
-    pub(crate) fn each(saga: &SagaDetails, around: &Around) -> Vec<Self> {
-        let line = |step: &StepDetails| {
+    pub(crate) fn each(saga: &SagaInfo, around: &Around) -> Vec<Self> {
+        let line = |step: &StepStatus| {
             let Help { retry: mend, done, give_up } = Help::of(saga, step, around);
             let undo = around.is_undo(saga, step);
             Self {
@@ -100,13 +100,15 @@ mod tests {
     use ticketrail_client::saga::{Phase, SagaEvent, StepStatus};
 
     use super::*;
-    use crate::view::saga_waits::tests::{at, saga, step};
+    use crate::view::saga_waits::tests::{at, saga, step, step_with};
 
     #[test]
     fn a_line_says_who_must_do_what_and_why() {
-        let pay = StepStatus { since: Some(at(9)), ..step("pay", StepState::Stuck) };
+        let pay = step_with("pay", StepState::Stuck, |it| {
+            it.since = Some(at(9));
+        });
         let mut info = saga(Phase::Compensating, vec![step("reserve", StepState::Undoing), pay]);
-        info.info.events.push(SagaEvent {
+        info.events.push(SagaEvent {
             at: at(9),
             event_type: "stuck".into(),
             step: "pay".into(),
@@ -128,7 +130,7 @@ mod tests {
             let mut info = saga(phase, vec![step("pay", StepState::Stuck)]);
             for event_type in [end.to_owned(), "stuck".to_owned()] {
                 let (step, code) = ("pay".into(), "DECLINED".into());
-                info.info.events.push(SagaEvent { at: at(9), event_type, step, code, text: String::new() });
+                info.events.push(SagaEvent { at: at(9), event_type, step, code, text: String::new() });
             }
             StuckLine::each(&info, &Around::default())[0].warning()
         };

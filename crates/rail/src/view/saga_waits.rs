@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
 use ticketrail_client::command_line::{command, in_namespace, option};
-use ticketrail_client::saga::{
-    ItemProgress, Phase, SagaDetails, SagaEvent, SagaInfo, StepDetails, StepState, StepStatus,
-};
+use ticketrail_client::saga::{ItemProgress, Phase, SagaEvent, SagaInfo, StepState, StepStatus};
 use ticketrail_client::{Client, Error, FailureRecord, Reason};
 
 use super::saga_graph::{self, GraphStep};
@@ -25,24 +23,24 @@ pub(crate) struct Around {
     pub(crate) paused: BTreeMap<String, String>,
     /// The queue of events of its version.
     events_queue: Option<String>,
-    /// Whether that queue no longer feeds its definition: a newer version was stored below format 11.
+    /// Whether that queue no longer feeds its definition, because a newer version was stored before format 11.
     is_unfed: bool,
 }
 
 impl Around {
     /// Reads it. What is gone meanwhile, or hidden from the caller, is left out.
-    pub(crate) async fn of(client: &Client, saga: &SagaDetails) -> Result<Self, Error> {
+    pub(crate) async fn of(client: &Client, saga: &SagaInfo) -> Result<Self, Error> {
         let mut around = Self::of_definition(client, saga).await?;
         let queues: BTreeSet<&String> = all_steps(saga).map(|step| &step.queue).filter(|it| !it.is_empty()).collect();
         for queue in queues {
-            match client.admin().describe_queue(queue).await {
+            match client.admin().queue(queue).await {
                 Ok(info) => around.paused.extend(info.pause.map(|pause| (queue.clone(), pause.reason))),
                 Err(error) if matches!(error.reason(), Some(Reason::QueueNotFound | Reason::PermissionDenied)) => {}
                 Err(error) => return Err(error),
             }
         }
         if let Some(queue) = &around.events_queue {
-            match client.admin().queue_details(queue).await {
+            match client.admin().queue_with_workers(queue).await {
                 Ok(info) => around.is_unfed = info.feeds_saga.as_ref() != Some(&saga.key.definition),
                 Err(error) if matches!(error.reason(), Some(Reason::QueueNotFound | Reason::PermissionDenied)) => {}
                 Err(error) => return Err(error),
@@ -71,7 +69,7 @@ impl Around {
 
     /// Whether what is open of a step is its undo. A step with an undo comes before the pivot, where only undos get stuck: so also
     /// while the saga runs, if the step is in doubt. A step that is stuck after a restore is the exception.
-    pub(super) fn is_undo(&self, saga: &SagaInfo, step: &StepDetails) -> bool {
+    pub(super) fn is_undo(&self, saga: &SagaInfo, step: &StepStatus) -> bool {
         let has_undo = self.step(&step.name).is_some_and(|known| !known.undo.is_empty());
         step.state == StepState::Undoing
             || (step.state == StepState::Stuck && !step.restored && (has_undo || saga.phase == Phase::Compensating))
@@ -84,7 +82,7 @@ pub(crate) fn without_index(step: &str) -> &str {
 }
 
 /// The steps of a saga. Where items are open, their open steps stand in place of their `each`.
-pub(crate) fn all_steps(saga: &SagaDetails) -> impl Iterator<Item = &StepDetails> {
+pub(crate) fn all_steps(saga: &SagaInfo) -> impl Iterator<Item = &StepStatus> {
     saga.steps.iter().flat_map(|step| match &step.items {
         Some(items) if !items.open.is_empty() => &items.open[..],
         Some(_) | None => std::slice::from_ref(step),
@@ -104,8 +102,8 @@ pub(super) struct Wait {
 const ITEMS_SHOWN: usize = 3;
 
 /// What the saga waits for: one thing for each step that is open, and for the open items with the most trouble.
-pub(super) fn waits(saga: &SagaDetails, around: &Around) -> Vec<Wait> {
-    let of_step = |step: &StepDetails| match &step.items {
+pub(super) fn waits(saga: &SagaInfo, around: &Around) -> Vec<Wait> {
+    let of_step = |step: &StepStatus| match &step.items {
         Some(items) if !items.open.is_empty() => item_waits(saga, step, items, around),
         Some(_) | None => wait(saga, step, around).into_iter().collect(),
     };
@@ -114,13 +112,13 @@ pub(super) fn waits(saga: &SagaDetails, around: &Around) -> Vec<Wait> {
     saga.steps.iter().flat_map(of_step).chain(checked.map(|step| check_wait(step, around))).collect()
 }
 
-fn check_wait(step: &StepDetails, around: &Around) -> Wait {
+fn check_wait(step: &StepStatus, around: &Around) -> Wait {
     let what = format!("a worker of {} to check that {} was not undone before the restore", step.queue, step.name);
     Wait { what, details: held_back(step, around).into_iter().chain(attempts(step)).collect() }
 }
 
-fn item_waits(saga: &SagaDetails, each: &StepDetails, items: &ItemProgress, around: &Around) -> Vec<Wait> {
-    let mut open: Vec<&StepDetails> = items.open.iter().collect();
+fn item_waits(saga: &SagaInfo, each: &StepStatus, items: &ItemProgress, around: &Around) -> Vec<Wait> {
+    let mut open: Vec<&StepStatus> = items.open.iter().collect();
     open.sort_by_key(|step| std::cmp::Reverse((step.state == StepState::Stuck, step.failures)));
     let more = open.len().checked_sub(ITEMS_SHOWN).filter(|more| *more > 0).map(|more| {
         let (verb, shadow) =
@@ -140,7 +138,7 @@ pub(super) fn progress(items: &ItemProgress) -> String {
     format!("{} of {} done{undone}", items.done, items.count)
 }
 
-fn wait(saga: &SagaDetails, step: &StepDetails, around: &Around) -> Option<Wait> {
+fn wait(saga: &SagaInfo, step: &StepStatus, around: &Around) -> Option<Wait> {
     let (name, queue, is_undo) = (&step.name, &step.queue, around.is_undo(saga, step));
     let work = if is_undo { format!("to undo {name}") } else { format!("to do {name}") };
     let held_back = held_back(step, around);
@@ -170,6 +168,8 @@ fn wait(saga: &SagaDetails, step: &StepDetails, around: &Around) -> Option<Wait>
             | StepState::Unknown
             | StepState::Undone
             | StepState::GivenUp
+            | StepState::Skipped
+            | StepState::Cancelled
             | StepState::Other,
             _,
         ) => return None,
@@ -195,8 +195,8 @@ fn wait(saga: &SagaDetails, step: &StepDetails, around: &Around) -> Option<Wait>
     Some(Wait { what: format!("{what}{since}"), details })
 }
 
-/// Why the queue of a step does not deliver its message. Older servers do not say, so a pause is also read from the queue.
-fn held_back(step: &StepDetails, around: &Around) -> Option<(&'static str, String)> {
+/// Why the queue of a step does not deliver its message. A pause of the queue also counts while the message is delayed or leased.
+fn held_back(step: &StepStatus, around: &Around) -> Option<(&'static str, String)> {
     match around.paused.get(&step.queue) {
         Some(why) => Some(("  paused", format!("nothing leaves {} before it is resumed: {why}", step.queue))),
         None => step.held_by.clone().map(|why| ("  held back", why)),
@@ -224,7 +224,7 @@ fn events(step: &GraphStep, around: &Around) -> Option<String> {
 }
 
 /// Why a step is stuck, and what a person can do.
-fn help(saga: &SagaDetails, step: &StepDetails, around: &Around) -> Vec<(&'static str, String)> {
+fn help(saga: &SagaInfo, step: &StepStatus, around: &Around) -> Vec<(&'static str, String)> {
     let Help { retry, done, give_up } = Help::of(saga, step, around);
     if step.restored && saga.halted_by.as_deref() == Some("undone") {
         return vec![("  why", why_stuck(saga, step)), ("  undo it", give_up)];
@@ -278,7 +278,7 @@ pub(super) fn said(code: &str, text: &str) -> String {
 }
 
 /// Why a step needs a person, as the saga's events say.
-pub(super) fn why_stuck(saga: &SagaInfo, step: &StepDetails) -> String {
+pub(super) fn why_stuck(saga: &SagaInfo, step: &StepStatus) -> String {
     match stuck_event(saga, step) {
         Some(event) if event.code == "window" => said("its time is over", &event.text),
         Some(event) => said(&event.code, &event.text),
@@ -288,7 +288,7 @@ pub(super) fn why_stuck(saga: &SagaInfo, step: &StepDetails) -> String {
 }
 
 /// The code with which a step is stuck. `None`: it is not stuck, or its event is no longer kept.
-pub(crate) fn stuck_code<'s>(saga: &'s SagaInfo, step: &StepDetails) -> Option<&'s str> {
+pub(crate) fn stuck_code<'s>(saga: &'s SagaInfo, step: &StepStatus) -> Option<&'s str> {
     let event = stuck_event(saga, step).filter(|_| step.state == StepState::Stuck);
     if step.restored { Some(RESTORED) } else { event.map(|event| event.code.as_str()) }
 }
@@ -309,7 +309,7 @@ pub(super) struct Help {
 }
 
 impl Help {
-    pub(super) fn of(saga: &SagaInfo, step: &StepDetails, around: &Around) -> Self {
+    pub(super) fn of(saga: &SagaInfo, step: &StepStatus, around: &Around) -> Self {
         let key = &saga.key;
         let namespace = in_namespace(&key.namespace);
         let shadow = if saga.shadow { "--shadow " } else { "" };
@@ -333,7 +333,7 @@ impl Help {
 
 /// What happens if nothing else does, the next first. The time of a step counts on the cluster's own clock, so it is a length of
 /// time.
-pub(super) fn deadlines(saga: &SagaDetails, around: &Around, now: SystemTime) -> Vec<String> {
+pub(super) fn deadlines(saga: &SagaInfo, around: &Around, now: SystemTime) -> Vec<String> {
     let from_pivot_on = saga_graph::from_pivot_on(&around.steps);
     // Of the items of a list, only the one whose time ends first.
     let first_due = saga.steps.iter().filter_map(|step| match &step.items {
@@ -381,49 +381,32 @@ pub(super) mod tests {
     }
 
     pub(in crate::view) fn step(name: &str, state: StepState) -> StepStatus {
-        StepStatus {
-            name: name.into(),
-            state,
-            since: None,
-            queue: String::new(),
-            message_id: String::new(),
-            window_remaining: None,
-            output: Default::default(),
-            wait_until: None,
-            failures: 0,
-            last_failure: None,
-            next_attempt_at: None,
-            lease: None,
-            output_bytes: 0,
-        }
+        let mut step = StepStatus::default();
+        (step.name, step.state) = (name.into(), state);
+        step
     }
 
-    pub(in crate::view) fn saga(phase: Phase, steps: Vec<StepStatus>) -> SagaDetails {
-        SagaDetails::from(SagaInfo {
-            key: SagaKey { namespace: "default".into(), definition: "order".into(), id: "o-7001".into() },
-            version: 2,
-            phase,
-            status: "PAID".into(),
-            started_at: at(1),
-            phase_since: at(1),
-            deadline: Some(at(900)),
-            search_keys: vec!["shopper-9".into()],
-            shadow: false,
-            steps,
-            events: vec![SagaEvent {
-                at: at(2),
-                event_type: "step_failed".into(),
-                step: "pay".into(),
-                code: "NO_FUNDS".into(),
-                text: "card refused".into(),
-            }],
-            events_dropped: 0,
-            input: "espresso".into(),
-            content_type: String::new(),
-            input_bytes: 8,
-            owner: "orders-team".into(),
-            given_up: 0,
-        })
+    pub(in crate::view) fn step_with(name: &str, state: StepState, change: impl FnOnce(&mut StepStatus)) -> StepStatus {
+        let mut step = step(name, state);
+        change(&mut step);
+        step
+    }
+
+    pub(in crate::view) fn saga(phase: Phase, steps: Vec<StepStatus>) -> SagaInfo {
+        let mut saga = SagaInfo::default();
+        saga.key = SagaKey { namespace: "default".into(), definition: "order".into(), id: "o-7001".into() };
+        (saga.version, saga.phase, saga.status, saga.steps) = (2, phase, "PAID".into(), steps);
+        (saga.started_at, saga.phase_since, saga.deadline) = (at(1), at(1), Some(at(900)));
+        (saga.search_keys, saga.owner) = (vec!["shopper-9".into()], "orders-team".into());
+        (saga.input, saga.input_bytes) = ("espresso".into(), 8);
+        saga.events = vec![SagaEvent {
+            at: at(2),
+            event_type: "step_failed".into(),
+            step: "pay".into(),
+            code: "NO_FUNDS".into(),
+            text: "card refused".into(),
+        }];
+        saga
     }
 
     #[test]
@@ -437,15 +420,14 @@ pub(super) mod tests {
             text: "the bank is closed".into(),
         };
         let lease = LeaseRecord { worker: "w-2".into(), granted_at: at(5), remaining: Duration::from_secs(42) };
-        let pay = StepStatus {
-            queue: "payment.void".into(),
-            message_id: "1.2.m4.3".into(),
-            failures: 3,
-            last_failure: Some(failure),
-            next_attempt_at: Some(at(60)),
-            lease: Some(lease),
-            ..step("pay", StepState::Undoing)
-        };
+        let pay = step_with("pay", StepState::Undoing, |it| {
+            it.queue = "payment.void".into();
+            it.message_id = "1.2.m4.3".into();
+            it.failures = 3;
+            it.last_failure = Some(failure);
+            it.next_attempt_at = Some(at(60));
+            it.lease = Some(lease);
+        });
         let around = Around { paused: [("payment.void".into(), "audit".into())].into(), ..Around::default() };
         let waits = waits(&saga(Phase::Compensating, vec![pay]), &around);
         assert_eq!(waits[0].what, "a worker of payment.void to undo pay");
@@ -464,8 +446,8 @@ pub(super) mod tests {
     #[test]
     fn a_stuck_step_names_its_owner_and_the_command_that_helps() {
         let mut info = saga(Phase::Running, vec![step("tell", StepState::Stuck)]);
-        info.info.key.id = "o 1".into();
-        info.info.key.namespace = "shop".into();
+        info.key.id = "o 1".into();
+        info.key.namespace = "shop".into();
         let waits = waits(&info, &Around::default());
         assert_eq!(waits[0].what, "an operator of orders-team to do tell");
         let help: Vec<&str> = waits[0].details[1..].iter().map(|(_, command)| command.as_str()).collect();
@@ -479,9 +461,13 @@ pub(super) mod tests {
 
     #[test]
     fn a_message_that_no_worker_has_says_why() {
-        let said = |change: fn(&mut StepDetails)| {
-            let mut saga =
-                saga(Phase::Running, vec![StepStatus { queue: "bank".into(), ..step("pay", StepState::Live) }]);
+        let said = |change: fn(&mut StepStatus)| {
+            let mut saga = saga(
+                Phase::Running,
+                vec![step_with("pay", StepState::Live, |it| {
+                    it.queue = "bank".into();
+                })],
+            );
             change(&mut saga.steps[0]);
             let Wait { what, details } = waits(&saga, &Around::default()).remove(0);
             details.iter().fold(what, |text, (heading, detail)| format!("{text};{heading}: {detail}"))
@@ -492,14 +478,16 @@ pub(super) mod tests {
             "bank to deliver the message to do pay;  held back: a breaker is open"
         );
         assert_eq!(
-            said(|pay| pay.status.next_attempt_at = Some(at(60))),
+            said(|pay| pay.next_attempt_at = Some(at(60))),
             "the next attempt to do pay;  next attempt: at 1970-01-01T00:01:00.000Z"
         );
     }
 
     #[test]
     fn the_next_deadline_comes_first() {
-        let late = StepStatus { window_remaining: Some(Duration::from_secs(60)), ..step("pay", StepState::Live) };
+        let late = step_with("pay", StepState::Live, |it| {
+            it.window_remaining = Some(Duration::from_secs(60));
+        });
         let info = saga(Phase::Running, vec![late]);
         let none = Around::default();
         assert!(deadlines(&info, &none, at(5))[0].contains("pay is overdue"));
@@ -515,9 +503,11 @@ pub(super) mod tests {
             .step(Step::queue("tell", "tell"));
         let around = Around { steps: saga_graph::steps(&definition), ..Around::default() };
         let then = |name: &str, deadline: Option<SystemTime>| {
-            let late = StepStatus { window_remaining: Some(Duration::from_secs(60)), ..step(name, StepState::Live) };
+            let late = step_with(name, StepState::Live, |it| {
+                it.window_remaining = Some(Duration::from_secs(60));
+            });
             let mut saga = saga(Phase::Running, vec![late]);
-            saga.info.deadline = deadline;
+            saga.deadline = deadline;
             deadlines(&saga, &around, at(5))[0].clone()
         };
         assert_eq!(then("reserve", Some(at(900))), "in 1m: reserve is overdue, and the saga is undone");

@@ -1,7 +1,7 @@
 //! How topics are printed.
 
 use serde::Serialize;
-use ticketrail_client::{Cursor, EventFilter, KeptEvents, Subscription, TagCondition, TopicInfo, TopicStats};
+use ticketrail_client::{Cursor, EventFilter, Subscription, TagCondition, TopicInfo, TopicStats};
 
 use super::kept::{CursorView, KeptView};
 use super::ms;
@@ -30,7 +30,7 @@ struct StatsView {
 
 impl TopicLine {
     pub(crate) fn new(info: TopicInfo) -> Self {
-        let TopicInfo { namespace, name, created_at, dedup_window, subscription_count, stats } = info;
+        let TopicInfo { namespace, name, created_at, dedup_window, subscription_count, stats, .. } = info;
         let TopicStats { published, copies, duplicates, refused, shed, event_ids } = stats;
         Self {
             namespace,
@@ -87,29 +87,22 @@ struct ConditionView {
 }
 
 impl TopicCard {
-    pub(crate) fn new(info: TopicInfo, subscriptions: Vec<Subscription>) -> Self {
+    pub(crate) fn new(mut info: TopicInfo) -> Self {
+        let subscriptions = std::mem::take(&mut info.subscriptions);
         let condition = |TagCondition { tag, any_of, prefixes }| ConditionView { tag, any_of, prefixes };
-        let view = |Subscription { queue, filter: EventFilter { types, tags }, on_full }| SubscriptionView {
-            queue,
-            types,
-            tags: tags.into_iter().map(condition).collect(),
-            on_full: on_full.as_str(),
-            state: "live",
-            cursor: None,
-        };
-        Self { topic: TopicLine::new(info), kept: None, subscriptions: subscriptions.into_iter().map(view).collect() }
-    }
-
-    /// Adds what the topic keeps, and the cursors of its subscriptions.
-    pub(crate) fn keeping(mut self, kept: Option<KeptEvents>, cursors: &[Cursor]) -> Self {
-        for view in &mut self.subscriptions {
-            let cursor = cursors.iter().find(|cursor| cursor.queue == view.queue);
-            view.cursor = cursor.map(CursorView::new);
-            if cursor.is_some_and(Cursor::is_behind) {
-                view.state = "behind";
+        let view = |Subscription { queue, filter: EventFilter { types, tags }, on_full }| {
+            let cursor = info.cursor(&queue);
+            SubscriptionView {
+                queue,
+                types,
+                tags: tags.into_iter().map(condition).collect(),
+                on_full: on_full.as_str(),
+                state: if cursor.is_some_and(Cursor::is_behind) { "behind" } else { "live" },
+                cursor: cursor.map(CursorView::new),
             }
-        }
-        Self { kept: kept.map(KeptView::new), ..self }
+        };
+        let subscriptions = subscriptions.into_iter().map(view).collect();
+        Self { subscriptions, kept: info.kept.map(KeptView::new), topic: TopicLine::new(info) }
     }
 }
 
@@ -161,7 +154,7 @@ impl Card for TopicCard {
 
 #[cfg(test)]
 mod tests {
-    use std::time::{Duration, SystemTime};
+    use std::time::Duration;
 
     use ticketrail_client::OnFull;
 
@@ -169,18 +162,15 @@ mod tests {
 
     #[test]
     fn a_card_shows_what_each_queue_gets() {
-        let info = TopicInfo {
-            namespace: "default".to_owned(),
-            name: "order-events".to_owned(),
-            created_at: SystemTime::UNIX_EPOCH,
-            dedup_window: Duration::from_secs(3_600),
-            subscription_count: 2,
-            stats: TopicStats { published: 7, copies: 9, ..TopicStats::default() },
-        };
+        let mut info = TopicInfo::default();
+        (info.namespace, info.name) = ("default".to_owned(), "order-events".to_owned());
+        (info.dedup_window, info.subscription_count) = (Duration::from_secs(3_600), 2);
+        info.stats = TopicStats { published: 7, copies: 9, ..TopicStats::default() };
         let filter = EventFilter::default().event_type("order.placed").tag("region", "us").tag_prefix("shop", "eu-");
         let mail = Subscription { queue: "mail".to_owned(), filter, on_full: OnFull::Grow };
         let all = Subscription { queue: "audit".to_owned(), filter: EventFilter::default(), on_full: OnFull::Refuse };
-        let card = TopicCard::new(info, vec![mail, all]);
+        info.subscriptions = vec![mail, all];
+        let card = TopicCard::new(info);
         let fields = card.fields();
         let texts: Vec<_> = fields.iter().filter(|(name, _)| *name == "subscription").map(|(_, text)| text).collect();
         assert_eq!(texts[0], "mail: type order.placed; region=us; shop=eu-*; on full: grow");

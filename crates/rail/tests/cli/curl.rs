@@ -7,7 +7,7 @@ use crate::server::Server;
 #[test]
 #[ignore = "needs curl"]
 fn the_page_about_curl_works_as_it_is_written() {
-    let page = include_str!("../../../../docs/how-to/http-api.md");
+    let page = std::fs::read_to_string("../../docs/how-to/http-api.md").expect("the page");
     let script = page.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).expect("a script");
     let server = Server::start(&[]);
     // It stops at the first call that fails, and each answer is on a line of its own.

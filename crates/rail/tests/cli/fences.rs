@@ -1,7 +1,7 @@
 //! `--fence` on the changes of an operator.
 
 use ticketrail_client::Client;
-use ticketrail_poll::{DEADLINE, until_async};
+use ticketrail_poll::DEADLINE;
 
 use crate::orders::rail;
 use crate::server::Server;
@@ -24,7 +24,6 @@ const CHANGES: [&str; 10] = [
 async fn an_operator_whose_fence_is_lost_changes_no_message() {
     let server = Server::start(&[]);
     let client = Client::builder().address(&server.address).connect().expect("a client");
-    until_async("format 12", async || client.admin().has_format(12).await.expect("an answer")).await;
     for body in ["a", "b"] {
         rail(&server, &format!("msg send orders {body}")).ends(0);
         crate::orders::settle(&server, "orders", "nack --permanent");

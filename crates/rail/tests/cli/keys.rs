@@ -122,22 +122,20 @@ fn whatever_waits_for_a_held_key_says_so() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[expect(deprecated, reason = "the released types are what is tested")]
-async fn released_types_show_a_queue_with_keys_and_leave_its_keys_alone() -> anyhow::Result<()> {
-    use ticketrail_client::{Client, HeldBy, LimitKind, QueueSettings};
+async fn the_sdk_shows_which_key_holds_a_message() -> anyhow::Result<()> {
+    use ticketrail_client::{Client, HeldBy, KeyHoldReason};
 
     let server = Server::start(&[]);
     run(&server, "queue create labels --key-by header:seller").ends(0);
     let client = Client::builder().address(&server.address).connect()?;
-    let (admin, empty) = (client.admin(), client.admin().queue("labels").await?);
-    assert_eq!(empty.limits, []);
-    admin.update_queue("labels", QueueSettings { max_depth: Some(9), ..empty.settings }).await?;
-    admin.pause_key("labels", "acme").await?;
+    client.admin().pause_key("labels", "acme").await?;
     let id = send(&server, "acme");
-    let queue = admin.queues().await?.remove(0);
-    let limits: Vec<_> = queue.limits.iter().map(|limit| (limit.kind, limit.free)).collect();
-    assert_eq!((queue.settings.max_depth, queue.stats.depth(), limits), (Some(9), 1, vec![(LimitKind::Other, 0)]));
-    assert_eq!(client.get(&id).await?.message().and_then(|info| info.held_by.clone()), Some(HeldBy::Other));
+    let queue = client.admin().queue("labels").await?;
+    assert!(queue.limits.is_empty() && queue.stats.is_held_by_keys(), "{queue:?}");
+    let found = client.get(&id).await?;
+    let message = found.message().expect("a message");
+    assert_eq!(message.key.as_deref(), Some("acme"));
+    assert!(matches!(&message.held_by, Some(HeldBy::Key(hold)) if hold.reason == KeyHoldReason::Paused), "{message:?}");
     client.close().await;
     Ok(())
 }

@@ -15,8 +15,6 @@ mod keys;
 mod marked_sagas;
 mod migrations;
 mod namespace_files;
-mod old_scripts;
-mod old_sdk;
 mod orders;
 mod outcomes;
 mod process_groups;
@@ -323,7 +321,7 @@ fn a_file_is_applied_compared_and_exported() {
 #[test]
 fn topics_and_their_subscriptions_come_from_a_file() {
     let server = Server::start(&[]);
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/how-to/queues-from-a-file.md");
+    let page = Path::new("../../docs/how-to/queues-from-a-file.md");
     let page = std::fs::read_to_string(page).expect("the page");
     let (_, file) = page.split_once("```toml\n[topics.").expect("an example with a topic");
     let file = format!("[topics.{}", file.split_once("```").expect("its end").0);

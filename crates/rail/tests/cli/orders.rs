@@ -10,7 +10,7 @@ use crate::server::Server;
 
 /// The blocks of a page of how-to in this language.
 pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
-    let page = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/how-to").join(page));
+    let page = std::fs::read_to_string(Path::new("../../docs/how-to").join(page));
     let (page, fence) = (page.expect("the page"), format!("```{language}\n"));
     page.split(&fence).skip(1).map(|rest| rest.split_once("```").expect("its end").0.to_owned()).collect()
 }

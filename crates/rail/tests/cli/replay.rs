@@ -71,8 +71,6 @@ fn rail(server: &Server, line: &str) -> Ran {
 /// A server with the topic `orders`, which has had five events and keeps the last two, and its subscription `mail`.
 fn with_removed_events() -> Server {
     let server = Server::start(&[]);
-    let is_upgraded = || rail(&server, "cluster status -o json").ends(0).json()["entry_format"].as_u64() >= Some(11);
-    poll(DEADLINE, || Ok(is_upgraded().then_some(()))).expect("the newest format");
     rail(&server, "topic create orders --retention-age 7d --retention-bytes 300B").ends(0);
     rail(&server, "topic subscribe orders mail").ends(0);
     for _ in 0..5 {

@@ -12,7 +12,7 @@ use crate::server::{Ran, Server};
 
 /// The block of the page that begins with this line.
 fn block(begins: &str) -> String {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/how-to/shell-workers.md");
+    let page = Path::new("../../docs/how-to/shell-workers.md");
     let page = std::fs::read_to_string(page).expect("the page");
     let (_, rest) = page.split_once(begins).expect("the block");
     format!("{begins}{}", rest.split_once("```").expect("its end").0)

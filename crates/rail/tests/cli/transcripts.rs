@@ -87,7 +87,7 @@ fn lasting(page: &str) -> String {
 
 /// Returns the page, and the server as its commands have left it.
 fn is_true(name: &str) -> (String, Server) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs").join(name);
+    let path = Path::new("../../docs").join(name);
     let page = std::fs::read_to_string(&path).expect("the page");
     let server = Server::start(&[]);
     server.until_it_keeps_an_audit_log();

@@ -64,7 +64,7 @@ async fn exactly_the_chosen_dead_letters_go_and_only_once() {
 #[tokio::test]
 async fn a_dead_letter_that_waits_for_room_is_not_reported_as_done() {
     let site = Site::open().await;
-    site.client.admin().create_queue_with("orders", QueueConfig::default().max_depth(1)).await.expect("created");
+    site.client.admin().create_queue("orders", QueueConfig::default().max_depth(1)).await.expect("created");
     let all = dead_letters(&site, 2).await;
     let (_, form) = ask(&site, LETTERS, "redrive", &all).await;
     says(&site.post(LETTERS, &form, ORIGIN).await.1, &["Done for 1 of 2 rows", "waits for room in orders"]);
@@ -124,7 +124,7 @@ async fn a_chosen_saga_in_backoff_is_retried_but_not_marked_as_done() {
     says(&ask(&site, SAGAS, "complete-step", &all).await.0, &["0 of 1 row"]);
     let (_, form) = ask(&site, SAGAS, "retry-step", &all).await;
     says(&site.post(SAGAS, &form, ORIGIN).await.1, &["Done for 1 of 1 row."]);
-    assert_eq!(site.client.admin().describe_queue("charges").await.expect("a queue").stats.ready, 1);
+    assert_eq!(site.client.admin().queue("charges").await.expect("a queue").stats.ready, 1);
 }
 
 #[tokio::test]

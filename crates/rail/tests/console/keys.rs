@@ -10,7 +10,7 @@ async fn keys_are_listed_paused_and_resumed_and_a_message_says_what_holds_it() {
     let site = Site::open().await;
     let (admin, labels) = (site.client.admin(), site.client.queue("labels"));
     let settings = QueueConfig::default().key_by("header:seller").key_max_leased(5);
-    admin.create_queue_with("labels", settings).await.expect("created");
+    admin.create_queue("labels", settings).await.expect("created");
     let page = async || site.get("/queue?name=labels").await.1;
     let empty = page().await;
     assert!(empty.contains("No key has messages") && empty.contains("header:seller"), "{empty}");
@@ -46,7 +46,7 @@ async fn keys_are_listed_paused_and_resumed_and_a_message_says_what_holds_it() {
 async fn a_key_links_to_its_messages_and_a_pause_shows_its_end() {
     let site = Site::open().await;
     let (admin, labels) = (site.client.admin(), site.client.queue("labels"));
-    admin.create_queue_with("labels", QueueConfig::default().key_by("header:seller")).await.expect("created");
+    admin.create_queue("labels", QueueConfig::default().key_by("header:seller")).await.expect("created");
     labels.send("of nobody").await.expect("sent");
     labels.send("of acme").header("seller", "acme").await.expect("sent");
     admin.pause_key_for("labels", "idle", std::time::Duration::from_secs(3_600)).await.expect("paused");

@@ -37,7 +37,7 @@ async fn fill(client: &Client) {
     let received = client.queue("payments").receive().await.expect("received");
     let rejected = received.deliveries.iter().map(|delivery| Settlement::reject(delivery, "GATEWAY&503", HOSTILE));
     assert_eq!(client.settle(rejected).await.expect("settled").refused(), 0);
-    admin.create_queue_with("labels", QueueConfig::default().key_by("header:seller")).await.expect("created");
+    admin.create_queue("labels", QueueConfig::default().key_by("header:seller")).await.expect("created");
     client.queue("labels").send("a label").header("seller", HOSTILE).await.expect("sent");
     admin.pause_key("labels", "-<b>").await.expect("paused");
     let order = Definition::new("order")
@@ -120,7 +120,7 @@ fn commands_are_understood<'a>(site: &Site, pages: impl Iterator<Item = &'a Stri
 async fn a_queue_is_paused_with_a_reason_and_only_from_our_own_page() {
     let site = Site::open().await;
     site.client.queue("orders").send("espresso").await.expect("sent");
-    let paused = async || site.client.admin().describe_queue("orders").await.expect("a queue").pause;
+    let paused = async || site.client.admin().queue("orders").await.expect("a queue").pause;
     let page = "/do/pause-queue?name=orders";
     for other in ["http://evil.example", "null"] {
         let (status, text) = site.post(page, "reason=x", other).await;
@@ -152,7 +152,7 @@ async fn dead_letters_are_counted_by_cause_and_go_back() {
     let form = "queue=payments.dlq&code=GATEWAY%26503&reason=back&last=1";
     let (status, text) = site.post("/dead-letters/redrive", form, site::ORIGIN).await;
     assert_eq!(status, StatusCode::SEE_OTHER, "{text}");
-    let ready = async || site.client.admin().describe_queue("payments").await.expect("a queue").stats.ready == 1;
+    let ready = async || site.client.admin().queue("payments").await.expect("a queue").stats.ready == 1;
     until_async("the message is back", ready).await;
 }
 
@@ -271,7 +271,7 @@ async fn who_changed_what_and_why_is_on_a_page() {
 #[tokio::test]
 async fn what_the_api_refuses_is_said_in_its_words() {
     let site = Site::open().await;
-    let error = site.client.admin().describe_queue("nowhere").await.expect_err("there is none").to_string();
+    let error = site.client.admin().queue("nowhere").await.expect_err("there is none").to_string();
     let (status, text) = site.get("/queue?name=nowhere").await;
     assert_eq!(status, StatusCode::NOT_FOUND);
     assert!(text.replace("&quot;", "\"").contains(&error), "{error}\n{text}");
@@ -360,7 +360,7 @@ async fn with_the_keyboard_alone_an_order_is_found_and_dead_letters_go_back() {
     looked.await.expect("the browser saw it");
     let redrives = site.client.redrives().await.expect("redrives");
     assert_eq!(redrives.first().map(|redrive| &*redrive.reason), Some("it's up again"));
-    let ready = async || site.client.admin().describe_queue("payments").await.expect("a queue").stats.ready == 1;
+    let ready = async || site.client.admin().queue("payments").await.expect("a queue").stats.ready == 1;
     until_async("the message is back", ready).await;
 }
 

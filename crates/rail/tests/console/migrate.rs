@@ -6,7 +6,6 @@ use axum::http::StatusCode;
 use futures::StreamExt as _;
 use ticketrail_browser::Browser;
 use ticketrail_client::saga::{Migration, Phase, Step};
-use ticketrail_poll::until_async;
 
 use crate::choice::fields;
 use crate::sagas::{define, next, says};
@@ -15,13 +14,6 @@ use crate::stuck::strand;
 
 const ALL: &str = "/sagas/migrate?definition=order";
 const FINISHED: &str = "The migration is finished";
-
-/// A site whose cluster has the format for migrations.
-pub(crate) async fn upgraded() -> Site {
-    let site = Site::open().await;
-    until_async("format 12", async || site.client.admin().has_format(12).await.expect("an answer")).await;
-    site
-}
 
 /// Stores the next version: a payment, and then a signal of this name.
 async fn store(site: &Site, pay: Step, signal: &str) {
@@ -34,7 +26,7 @@ fn pay() -> Step {
 
 /// Sagas of version 1, which has forgotten the refund.
 async fn forgetful(ids: impl IntoIterator<Item = impl Into<String>>) -> Site {
-    let site = upgraded().await;
+    let site = Site::open().await;
     store(&site, pay(), "accept").await;
     let start = async |id: String| {
         site.client.saga("order").start(id, "x").await.expect("started");
@@ -211,7 +203,7 @@ async fn many_sagas_move_in_parts_and_an_abandoned_migration_is_started_again() 
 
 #[tokio::test]
 async fn a_saga_that_compensates_is_reached_too() {
-    let site = upgraded().await;
+    let site = Site::open().await;
     let steps = |pay: Step| [Step::queue("hold", "holds").undo("voids"), pay, Step::signal("accept")];
     define(&site, steps(pay())).await;
     let orders = site.client.saga("order");
@@ -229,7 +221,7 @@ async fn a_saga_that_compensates_is_reached_too() {
 
 #[tokio::test]
 async fn an_undo_that_has_gone_to_the_old_queue_is_reported() {
-    let site = upgraded().await;
+    let site = Site::open().await;
     let steps = |undo| [Step::queue("hold", "holds").undo("voids"), pay().undo(undo), Step::signal("accept")];
     define(&site, steps("mails")).await;
     let orders = site.client.saga("order");
@@ -248,7 +240,7 @@ async fn an_undo_that_has_gone_to_the_old_queue_is_reported() {
 
 #[tokio::test]
 async fn a_group_of_stuck_sagas_moves_without_any_other() {
-    let site = upgraded().await;
+    let site = Site::open().await;
     define(&site, [pay().pivot()]).await;
     for (id, code) in [("o-1", "DECLINED"), ("o-2", "DECLINED"), ("o-3", "STOLEN")] {
         strand(&site, id, code).await;
@@ -271,7 +263,7 @@ async fn a_group_of_stuck_sagas_moves_without_any_other() {
 
 #[tokio::test]
 async fn only_an_operator_of_the_definition_gets_a_button() {
-    let site = upgraded().await;
+    let site = Site::open().await;
     define(&site, [pay().pivot()]).await;
     strand(&site, "o-1", "DECLINED").await;
     define(&site, [pay().pivot(), Step::queue("thank", "mails")]).await;

@@ -129,21 +129,20 @@ async fn a_list_that_cannot_be_read_is_only_given_up() {
     let parcels = Step::each("parcels", "steps.split.output").step(Step::queue("ship", "ship"));
     define(&site, [Step::signal("split").pivot(), parcels]).await;
     let orders = site.client.saga("order");
-    for (id, action) in [("o-1", "give-up-step"), ("o-2", "fail-step")] {
-        orders.start(id, &"soup").await.expect("started");
-        orders.complete(id, "split").output("null").await.expect("signalled");
-        let url = format!("/saga?definition=order&id={id}");
-        let (_, page) = site.get(&url).await;
-        assert!(
-            page.contains("/do/give-up-step")
-                && !page.contains("/do/retry-step")
-                && !page.contains("/do/complete-step"),
-            "{page}"
-        );
+    orders.start("o-1", &"soup").await.expect("started");
+    orders.complete("o-1", "split").output("null").await.expect("signalled");
+    let (_, page) = site.get("/saga?definition=order&id=o-1").await;
+    assert!(
+        page.contains("/do/give-up-step") && !page.contains("/do/retry-step") && !page.contains("/do/complete-step"),
+        "{page}"
+    );
 
-        let action = format!("/do/{action}?name=order&id={id}&step=parcels");
-        let (status, text) = site.post(&action, "reason=none&output=EMPTY", ORIGIN).await;
-        assert_eq!(status, StatusCode::SEE_OTHER, "{text}");
-        assert_eq!(orders.get(id).await.expect("shown").phase, ticketrail_client::saga::Phase::Completed);
-    }
+    let form = "reason=none&output=EMPTY";
+    site.post("/do/fail-step?name=order&id=o-1&step=parcels", form, ORIGIN).await;
+    let saga = orders.get("o-1").await.expect("shown");
+    assert_eq!(saga.step("parcels").map(|step| step.state), Some(ticketrail_client::saga::StepState::Stuck));
+
+    let (status, text) = site.post("/do/give-up-step?name=order&id=o-1&step=parcels", form, ORIGIN).await;
+    assert_eq!(status, StatusCode::SEE_OTHER, "{text}");
+    assert_eq!(orders.get("o-1").await.expect("shown").phase, ticketrail_client::saga::Phase::Completed);
 }

@@ -6,12 +6,11 @@ use axum::http::StatusCode;
 use serde_json::json;
 use ticketrail_client::saga::{Definition, Step};
 
-use crate::migrate::upgraded;
 use crate::sagas::says;
 use crate::site::Site;
 
 async fn shop() -> Site {
-    let site = upgraded().await;
+    let site = Site::open().await;
     let order = Definition::new("order").deadline(Duration::from_secs(900)).step(Step::signal("pay"));
     let order = order.search("input.customer").search("input.gift").search("steps.pay.output.id");
     site.client.admin().put_saga_definition(order).await.expect("stored");

@@ -148,10 +148,6 @@ impl Lockers for OneName {
         Ok([0; 16])
     }
 
-    fn are_supported(&self) -> bool {
-        false
-    }
-
     fn delay_stop(&self) -> Result<Box<dyn Send>, String> {
         Ok(Box::new(()))
     }

@@ -155,7 +155,7 @@ async fn everybody_does_their_own_work_and_no_more() {
     assert!(denied(shop.queue("payments").send("x").await));
     assert!(denied(shop.queue("orders").receive().await));
     assert!(denied(kitchen.queue("orders").send("x").await));
-    assert!(denied(shop.admin().describe_queues().await) && denied(kitchen.admin().describe_queues().await));
+    assert!(denied(shop.admin().queues().await) && denied(kitchen.admin().queues().await));
     assert!(denied(kitchen.admin().back_up(false).await.map(drop)), "a backup has the messages of others, too");
     chief.admin().back_up(false).await.expect("everything is allowed");
     let received = kitchen.queue("orders").receive().await.expect("its own work");
@@ -169,7 +169,7 @@ async fn everybody_does_their_own_work_and_no_more() {
     assert!(denied(shop.cancel(secret.message_id).await));
     kitchen.get(sent.message_id).await.expect("its own queue");
     kitchen.commit().ack(order).send().await.expect("the lease is as it was");
-    let queues = chief.admin().describe_queues().await.expect("everything is allowed");
+    let queues = chief.admin().queues().await.expect("everything is allowed");
     let waiting: Vec<_> =
         queues.iter().map(|queue| (queue.name.as_str(), queue.stats.ready + queue.stats.leased)).collect();
     assert_eq!(waiting, [("orders", 0), ("payments", 1)]);
@@ -216,7 +216,6 @@ async fn the_console_shows_a_viewer_neither_payload_keys_nor_a_way_to_migrate() 
     let config = ticketrail_server::Config { access_file: path, console: true, ..config(dir.path()) };
     let server = Server::start_in(dir, config).await;
     let chief = client(&server, "chief");
-    until_async("format 12", async || chief.admin().has_format(12).await.expect("an answer")).await;
     let order = Definition::new("order").deadline(Duration::from_secs(900)).step(Step::signal("accept"));
     let order = order.search("input.customer");
     chief.admin().put_saga_definition(order.clone()).await.expect("stored");

@@ -24,7 +24,7 @@ pub(crate) async fn ready(client: &Client) {
     until_async("an audit log", async || {
         depth += 1;
         let defaults = QueueConfig::default().max_depth(depth);
-        client.admin().set_namespace_with("probe", defaults, true).await.expect("set");
+        client.admin().set_namespace("probe", defaults, true).await.expect("set");
         !client.in_namespace("probe").admin().audit_log().await.expect("a page").records.is_empty()
     })
     .await;
@@ -42,12 +42,12 @@ async fn the_log_tells_who_has_changed_what_and_why() {
     let chief = client(&server, "chief");
     ready(&chief).await;
     let because = chief.because("INC-42: Käse ist aus");
-    because.admin().create_queue_with("orders", QueueConfig::default()).await.expect("created");
+    because.admin().create_queue("orders", QueueConfig::default()).await.expect("created");
     because.queue("orders").send("espresso").await.expect("sent");
     let pause = Pause { reason: "the oven is cold".into(), author: "kim".into(), until: None };
     because.admin().pause_queue("orders", pause.clone()).await.expect("paused");
     chief.admin().pause_queue("orders", pause).await.expect("as it was");
-    assert!(because.admin().create_queue_with("orders", QueueConfig::default()).await.is_err(), "it exists");
+    assert!(because.admin().create_queue("orders", QueueConfig::default()).await.is_err(), "it exists");
     assert_eq!(chief.admin().purge_queue("orders").await.expect("purged"), 1);
     // Another client says why in a header of its own.
     let head = "authorization: Bearer chief\r\ncontent-type: application/json\r\ncontent-length: 18\r\n\
@@ -81,7 +81,7 @@ async fn the_log_tells_who_has_changed_what_and_why() {
     // A reason that stands in the header alone is that of the pause, too.
     let path = "/ticketrail.v1.AdminService/PauseQueue";
     assert_eq!(http::ask_with(&server.http(), "POST", path, head, body).await.status, 200);
-    let paused = chief.admin().describe_queue("orders").await.expect("a queue").pause.expect("a pause");
+    let paused = chief.admin().queue("orders").await.expect("a queue").pause.expect("a pause");
     assert_eq!(paused.reason, "100% sure");
 
     // It needs `view`.

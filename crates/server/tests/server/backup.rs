@@ -210,7 +210,7 @@ async fn a_restore_lists_its_marked_sagas_and_compensates_none_that_is_overdue()
     assert_eq!((made.marked_sagas, serde_json::from_str(&list).ok()), (1, Some(expected)));
     let new = client(&restored);
     let orders = new.saga("order");
-    let saga = orders.get("o-1").details().await.expect("a saga");
+    let saga = orders.get("o-1").await.expect("a saga");
     assert_eq!((saga.phase, saga.marked, saga.halted_by.as_deref()), (Phase::Running, true, Some("deadline")));
     assert_eq!((saga.steps[1].state, saga.steps[1].restored), (StepState::Stuck, true));
     assert_eq!(all(&new, "ship").await, Vec::<String>::new());

@@ -139,8 +139,8 @@ async fn lists_of_all_namespaces_are_filtered_in_each_raft_group() {
     chief.admin().add_raft_group(2).await.expect("added");
     for namespace in ["secret", "default", "secret@2", "ours@2"] {
         let admin = chief.in_namespace(namespace).admin();
-        admin.set_namespace_with(namespace, Default::default(), false).await.expect("set");
-        admin.create_queue_with("mail", Default::default()).await.expect("created");
+        admin.set_namespace(namespace, Default::default(), false).await.expect("set");
+        admin.create_queue("mail", Default::default()).await.expect("created");
     }
     chief.in_namespace("topical").admin().create_topic("news", None).await.expect("created");
     let all = chief.admin().namespace_names().await.expect("listed");
@@ -149,16 +149,16 @@ async fn lists_of_all_namespaces_are_filtered_in_each_raft_group() {
     let viewer = client(&server, "viewer");
     let admin = viewer.admin();
     assert_eq!(admin.namespace_names().await.expect("listed"), ["default", "empty", "ours@2"]);
-    let queues = admin.list_queues().all_namespaces().all_details().await.expect("listed");
+    let queues = admin.list_queues().all_namespaces().all_pages().await.expect("listed");
     assert_eq!(queues.iter().map(|queue| &queue.namespace).collect::<Vec<_>>(), ["default", "ours@2"]);
-    let configured = admin.describe_namespaces().await.expect("listed");
+    let configured = admin.namespaces().await.expect("listed");
     assert_eq!(configured.iter().map(|namespace| &namespace.name).collect::<Vec<_>>(), ["default", "ours@2"]);
     let records = admin.audit_log().all_namespaces().await.expect("a page").records;
     let mut told: Vec<_> = records.iter().map(|record| format!("{} {}", record.action, record.namespace)).collect();
     told.sort();
     assert_eq!(told, ["create queue default", "create queue ours@2", "set namespace ours@2"]);
 
-    assert!(denied(viewer.in_namespace("secret").admin().describe_queues().await));
+    assert!(denied(viewer.in_namespace("secret").admin().queues().await));
     assert!(!admin.views_all_names().await.expect("an answer"));
     assert!(viewer.in_namespace("ours@2").admin().views_all_names().await.expect("an answer"));
     server.stop().await;

@@ -87,7 +87,7 @@ async fn bytes_have_a_rate_of_their_own() {
 #[tokio::test]
 async fn long_polls_of_an_identity_are_limited_together() {
     let server = start_with("[identities.kitchen.quotas]\ncalls_at_once = 1\n").await;
-    client(&server, "chief").admin().create_queue_with("orders", QueueConfig::default()).await.expect("created");
+    client(&server, "chief").admin().create_queue("orders", QueueConfig::default()).await.expect("created");
     let (mut one, mut other) = (server.queues().await, server.queues().await);
     let wait = async { one.receive(with("kitchen", receive("orders", 1, Duration::from_secs(30)))).await };
     let refused = async {
@@ -117,13 +117,13 @@ async fn each_kind_of_things_has_its_quota() {
     let chief = client(&server, "chief");
     let admin = chief.admin();
     let none = QueueConfig::default;
-    admin.create_queue_with("a", none()).await.expect("room");
+    admin.create_queue("a", none()).await.expect("room");
     chief.queue("b").send("x").await.expect("room");
-    assert!(too_many(admin.create_queue_with("c", none()).await, "queues"));
-    assert!(too_many(admin.validate().create_queue_with("c", none()).await, "queues"));
+    assert!(too_many(admin.create_queue("c", none()).await, "queues"));
+    assert!(too_many(admin.validate().create_queue("c", none()).await, "queues"));
     assert!(too_many(chief.queue("c").send("x").await, "queues"));
     chief.queue("b").send("x").await.expect("it is there already");
-    admin.update_queue_with("a", none().max_depth(9)).await.expect("it is there already");
+    admin.update_queue("a", none().max_depth(9)).await.expect("it is there already");
     // Others count, too, and what is deleted makes room.
     admin.delete_queue("a").await.expect("deleted");
     client(&server, "shop").queue("orders").send("x").await.expect("no quota");
@@ -157,7 +157,7 @@ async fn a_quota_holds_for_many_requests_at_one_time() {
         async move { queue.send("x").await.is_ok() }
     });
     let sent = futures::future::join_all(sends).await.into_iter().filter(|sent| *sent).count();
-    let queues = client(&server, "chief").admin().describe_queues().await.expect("a list").len();
+    let queues = client(&server, "chief").admin().queues().await.expect("a list").len();
     assert_eq!((sent, queues), (5, 5));
     server.stop().await;
 }
@@ -171,7 +171,7 @@ async fn a_commit_whose_last_part_passes_a_quota_does_nothing_and_a_new_file_let
     assert_eq!(own_dead_letters.expect_err("a second queue, later").reason(), Some(&Reason::Quota));
     let commit = async || shop.commit().enqueue("orders", "second").enqueue("orders-eu", "third").send().await;
     assert_eq!(commit().await.expect_err("a second queue").reason(), Some(&Reason::Quota));
-    let queues = client(&server, "chief").admin().describe_queues().await.expect("a list");
+    let queues = client(&server, "chief").admin().queues().await.expect("a list");
     let ready: Vec<_> = queues.iter().map(|queue| (queue.name.as_str(), queue.stats.ready)).collect();
     assert_eq!(ready, [("orders", 1)]);
 

@@ -59,7 +59,7 @@ async fn ids_and_tokens_find_their_group_and_a_request_stays_in_one() {
     assert_eq!(shop.settle([Settlement::ack(&received[1])]).await.expect("acked").refused(), 0);
     depot.cancel(waiting[1].as_str()).await.expect("cancelled");
     for (client, depth) in [(shop, 2), (depot, 0)] {
-        assert_eq!(client.admin().describe_queue("orders").await.expect("a queue").stats.depth(), depth);
+        assert_eq!(client.admin().queue("orders").await.expect("a queue").stats.depth(), depth);
     }
 }
 
@@ -67,14 +67,14 @@ async fn ids_and_tokens_find_their_group_and_a_request_stays_in_one() {
 async fn lists_quotas_and_the_audit_log_cover_all_groups() {
     let (server, clients) = two_groups("[identities.chief.quotas]\nqueues = 5\n").await;
     let create = async |number: usize| {
-        clients[number % 2].admin().create_queue_with(&number.to_string(), QueueConfig::default()).await
+        clients[number % 2].admin().create_queue(&number.to_string(), QueueConfig::default()).await
     };
     for number in 0..5 {
         create(number).await.expect("created");
     }
     assert_eq!(create(5).await.expect_err("one too many").reason(), Some(&Reason::Quota));
     let admin = clients[0].admin();
-    let queues = admin.list_queues().all_namespaces().all_details().await.expect("listed");
+    let queues = admin.list_queues().all_namespaces().all_pages().await.expect("listed");
     assert_eq!(queues.iter().map(|queue| queue.name.as_str()).collect::<String>(), "13024", "by namespace and name");
 
     let (mut records, mut next) = (Vec::new(), Some(String::new()));
@@ -90,7 +90,7 @@ async fn lists_quotas_and_the_audit_log_cover_all_groups() {
     assert_eq!(records.iter().map(|record| record.target.as_str()).collect::<String>(), "01234");
 
     for client in &clients {
-        admin.set_namespace_with(client.namespace(), QueueConfig::default(), false).await.expect("set");
+        admin.set_namespace(client.namespace(), QueueConfig::default(), false).await.expect("set");
     }
     let mut page_token = String::new();
     for wanted in ["depot@2", "shop"] {

@@ -68,13 +68,13 @@ async fn kept_events_are_read_and_replayed_by_those_who_may() {
     assert_eq!(replay.count().await.expect("counted").events, 2);
     assert_eq!(replay.start().await.expect("started"), 3..=6);
     assert_eq!(copies(&chief, "books", 2).await, [(4, true), (6, true)]);
-    let topic = clerk.admin().topic_details(TOPIC).await.expect("shown");
+    let topic = clerk.admin().topic(TOPIC).await.expect("shown");
     let cursor = topic.cursor("books").expect("a cursor");
     assert_eq!((cursor.replay, cursor.state, cursor.copied), (true, CursorState::Completed, 2));
     assert_eq!(topic.kept.map(|kept| (kept.first_sequence, kept.events)), Some((1, 7)));
 
     chief.admin().set_retention(TOPIC, Some(Retention::new(Duration::from_secs(3_600), 1))).await.expect("changed");
-    let kept = async || chief.admin().topic_details(TOPIC).await.expect("shown").kept.map(|kept| kept.events);
+    let kept = async || chief.admin().topic(TOPIC).await.expect("shown").kept.map(|kept| kept.events);
     until_async("the events are removed", async || kept().await == Some(0)).await;
     server.stop().await;
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use ticketrail_client::saga::{Call, Definition, MemoryInbox, Participant, Phase, Saga, SagaDetails, Step};
+use ticketrail_client::saga::{Call, Definition, MemoryInbox, Participant, Phase, Saga, SagaInfo, Step};
 use ticketrail_client::{Client, Delivery, Output, Reason, TaskError};
 use ticketrail_poll::until_async;
 
@@ -74,17 +74,17 @@ fn partners(client: &Client, done: &Done) -> Participant<MemoryInbox> {
 }
 
 /// Lets the partners work until the booking has ended. Returns it, and what they have done, sorted.
-async fn carried_out(client: &Client, id: &str) -> (SagaDetails, Vec<String>) {
+async fn carried_out(client: &Client, id: &str) -> (SagaInfo, Vec<String>) {
     let (bookings, done) = (client.saga("booking"), Done::default());
     let ended = until_async("the end", async || bookings.get(id).await.is_ok_and(|saga| saga.is_finished()));
     partners(client, &done).run(ended).await.expect("work");
     let mut done = done.lock().clone();
     done.sort();
-    (bookings.get(id).details().await.expect("a saga"), done)
+    (bookings.get(id).await.expect("a saga"), done)
 }
 
-fn states(saga: &SagaDetails) -> Vec<(&str, &str)> {
-    saga.steps.iter().map(|step| (step.name.as_str(), step.state_name())).collect()
+fn states(saga: &SagaInfo) -> Vec<(&str, &str)> {
+    saga.steps.iter().map(|step| (step.name.as_str(), step.state.as_str())).collect()
 }
 
 async fn next(client: &Client, queue: &str) -> Delivery {
@@ -112,7 +112,7 @@ async fn a_booking_has_a_seat_for_each_passenger_and_only_what_was_asked_for() {
 
     let first = bookings.items("b-1", "passengers").page_size(2).await.expect("a page");
     let steps = first.items.iter().flat_map(|item| &item.steps);
-    let steps: Vec<_> = steps.map(|step| format!("{} {}", step.name, step.state_name())).collect();
+    let steps: Vec<_> = steps.map(|step| format!("{} {}", step.name, step.state.as_str())).collect();
     assert_eq!(steps, ["seat[0] done", "meal[0] skipped", "seat[1] done", "meal[1] skipped"]);
     assert_eq!((first.next, first.items[0].steps[0].output.len()), (Some(2), 0));
     let last = bookings.items("b-1", "passengers").from_index(2).with_payloads().await.expect("a page");
@@ -137,7 +137,7 @@ async fn a_card_that_is_declined_after_a_503_undoes_exactly_what_was_booked() {
     let booked = ["hotel", "meal[2]", "seat[0]", "seat[1]", "seat[2]"];
     assert_eq!(done, [booked.map(str::to_owned), booked.map(|step| format!("undo {step}"))].concat());
     assert_eq!((saga.phase, saga.status.as_str()), (Phase::Compensated, "CANCELLED"));
-    assert_eq!(saga.step("charge").expect("a step").state_name(), "failed");
+    assert_eq!(saga.step("charge").expect("a step").state.as_str(), "failed");
     assert_eq!(saga.steps[0].items.as_ref().map(|items| items.undone), Some(3));
 
     let late = bookings.complete("b-1", "approve").await.expect_err("too late");
@@ -175,17 +175,17 @@ async fn messages_carry_the_headers_and_the_priority_of_the_start() {
     assert_eq!(seat.message.body, r#"{"class":"economy"}"#);
     seat.ack().await.expect("acked");
     bookings.complete("b-1", "seat[1]").reason("booked by phone").await.expect("completed");
-    let saga = bookings.get("b-1").with_payloads().details().await.expect("a saga");
+    let saga = bookings.get("b-1").with_payloads().await.expect("a saga");
     assert_eq!((saga.priority, saga.headers["tenant"].as_str()), (1, "north"));
     assert_eq!(saga.step("seat[2]").map(|step| step.queue.as_str()), Some("seat.book"));
-    let listed = bookings.list().details().await.expect("a page").sagas.remove(0);
+    let listed = bookings.list().await.expect("a page").sagas.remove(0);
     assert!(listed.headers.is_empty() && listed.current.iter().any(|step| step.name == "hotel"), "{listed:?}");
 
     bookings.cancel("b-1", "").await.expect("cancelled");
     let undo = next(&client, "seat.cancel").await;
     assert_eq!((undo.message.headers["tenant"].as_str(), undo.message.priority), ("north", 4));
-    let saga = bookings.get("b-1").details().await.expect("a saga");
-    assert_eq!(saga.step("hotel").expect("a step").state_name(), "cancelled");
+    let saga = bookings.get("b-1").await.expect("a saga");
+    assert_eq!(saga.step("hotel").expect("a step").state.as_str(), "cancelled");
     server.stop().await;
 }
 

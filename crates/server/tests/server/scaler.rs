@@ -64,7 +64,7 @@ async fn keda_learns_how_much_work_a_queue_has() {
 async fn keda_is_told_at_once_when_there_is_work() {
     let server = Server::start().await;
     let client = Client::builder().address(&server.address).connect().expect("an address");
-    client.admin().create_queue_with("orders", ticketrail_client::QueueConfig::default()).await.expect("a queue");
+    client.admin().create_queue("orders", ticketrail_client::QueueConfig::default()).await.expect("a queue");
     let mut scaler = ExternalScalerClient::new(server.channel().await);
     let mut told = scaler.stream_is_active(trigger(&[])).await.expect("a stream").into_inner();
     assert!(!told.message().await.expect("told").expect("open").result);

@@ -78,7 +78,7 @@ async fn only_stale_reads_are_answered_and_no_wait_lasts() {
     let server = Server::start().await;
     let admin = Client::builder().address(&server.address).connect().expect("a client").admin();
     let settings = QueueConfig::default().outcome_retention(Duration::from_secs(60));
-    admin.create_queue_with("orders", settings).await.expect("created");
+    admin.create_queue("orders", settings).await.expect("created");
     let mut queues = server.queues().await;
     let message_id = send(&mut queues, "orders", &["espresso"]).await.remove(0);
     let read = v1::GetRequest { message_id, ..Default::default() };

@@ -15,7 +15,7 @@ fn connect(server: &Server) -> Client {
 
 /// The name and leases of each worker, and whether it waits.
 async fn workers(client: &Client, queue: &str) -> Vec<(String, u64, bool)> {
-    let known = client.admin().queue_details(queue).await.expect("the queue").workers.expect("the leader knows");
+    let known = client.admin().queue_with_workers(queue).await.expect("the queue").workers.expect("the leader knows");
     known.workers.into_iter().map(|worker| (worker.name, worker.leases, worker.waiting)).collect()
 }
 
@@ -46,7 +46,7 @@ async fn a_queue_shows_its_workers_however_they_receive() {
 
     drop(stream);
     until_async("none waits", async || workers(&client, "orders").await.iter().all(|(_, _, waiting)| !waiting)).await;
-    let listed = client.admin().list_queues().all_details().await.expect("a list");
+    let listed = client.admin().list_queues().all_pages().await.expect("a list");
     let known = listed[1].workers.as_ref().expect("the leader knows");
     assert!(known.last_seen_at.is_some() && known.workers.is_empty() && !known.no_worker, "{known:?}");
     drop(client);
@@ -60,17 +60,17 @@ async fn a_step_says_what_holds_its_message_back() {
     let (admin, sagas) = (client.admin(), client.saga("order"));
     client.dependency("bank").put(DependencySettings::default()).await.expect("stored");
     let settings = QueueConfig::default().dependencies(vec!["bank".into()]).max_leased(1);
-    admin.create_queue_with("pay", settings).await.expect("created");
+    admin.create_queue("pay", settings).await.expect("created");
     let lines = Step::each("lines", "input.lines").step(Step::queue("charge", "pay"));
     let order = Definition::new("order").deadline(Duration::from_secs(900)).step(lines);
     admin.put_saga_definition(order).await.expect("stored");
     sagas.start_bytes("o-1", r#"{"lines": [1, 2]}"#).await.expect("started");
     // The saga, its page of items and the list agree.
     let held_by = async || {
-        let saga = sagas.get("o-1").details().await.expect("the saga");
+        let saga = sagas.get("o-1").await.expect("the saga");
         let held_by = saga.step("charge[1]").expect("an open step").held_by.clone();
         assert_eq!(sagas.items("o-1", "lines").await.expect("items").items[1].steps[0].held_by, held_by);
-        let listed = sagas.list().details().await.expect("a list").sagas.remove(0).current;
+        let listed = sagas.list().await.expect("a list").sagas.remove(0).current;
         assert_eq!(listed.iter().find(|step| step.name == "charge[1]").expect("a current step").held_by, held_by);
         held_by
     };
@@ -86,7 +86,7 @@ async fn a_step_says_what_holds_its_message_back() {
     assert_eq!(held_by().await.as_deref(), Some("the queue has as many leases as max_leased allows"));
     client.dependency("bank").open("down", "kim").await.expect("open");
     assert_eq!(held_by().await.as_deref(), Some("the circuit breaker of bank is open"));
-    let saga = sagas.get("o-1").details().await.expect("the saga");
+    let saga = sagas.get("o-1").await.expect("the saga");
     assert_eq!(saga.step("charge[0]").expect("a leased step").held_by, None);
     server.stop().await;
 }

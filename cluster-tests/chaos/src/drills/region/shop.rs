@@ -85,7 +85,7 @@ impl Shop {
         fs::write(shop.dir.join("order.yaml"), DEFINITION)?;
         shop.rail(&["saga", "apply", "order.yaml"])?;
         shop.ask(async |client| {
-            client.admin().set_namespace_with("default", QueueConfig::default().backoff_cap(BACKOFF_CAP), true).await?;
+            client.admin().set_namespace("default", QueueConfig::default().backoff_cap(BACKOFF_CAP), true).await?;
             Ok(client.admin().subscribe("orders", EVENTS, EventFilter::default(), OnFull::Grow).await.map(drop)?)
         })?;
         shop.rail(&["outbox", "install"])?;
@@ -218,7 +218,7 @@ impl Shop {
         Self::until("the outbox is empty", || Ok(self.select(waiting)?.is_empty()))?;
         // The resent rows have started the orders of the lost seconds again. Some of those have shipped too.
         Self::until("the events are taken", || {
-            self.ask(async |client| Ok(client.admin().describe_queue(EVENTS).await?.stats.depth() == 0))
+            self.ask(async |client| Ok(client.admin().queue(EVENTS).await?.stats.depth() == 0))
         })?;
         self.expire_running()?;
         self.start_workers()?;
@@ -266,7 +266,7 @@ impl Shop {
     /// Whether no event waits, and no saga moves. One whose undo needs a person has ended, as far as it can.
     fn has_settled(&self) -> anyhow::Result<bool> {
         let is_quiet = self.ask(async |client| {
-            let events = client.admin().describe_queue(EVENTS).await?.stats.depth();
+            let events = client.admin().queue(EVENTS).await?.stats.depth();
             let counts = client.saga(SAGA).counts().await?;
             Ok(events == 0 && counts.unfinished == counts.stuck)
         })?;

@@ -42,7 +42,7 @@ impl Ticker {
             let info = schedule.get(0).await?;
             let last = info.runs.iter().map(|run| run.planned_at).max().context("expected a run")?;
             let planned = last.duration_since(first)?.as_secs() + 1;
-            let enqueued = client.admin().describe_queue(NAME).await?.stats.enqueued;
+            let enqueued = client.admin().queue(NAME).await?.stats.enqueued;
             let found = (info.started, enqueued, info.skipped, info.missed);
             ensure!(
                 found == (planned, planned, 0, 0),

@@ -39,8 +39,8 @@ impl Target {
     async fn is_missing(&self, look: &Look) -> Result<bool, Error> {
         let admin = look.client.admin();
         let error = match self {
-            Self::Queue(name) => admin.describe_queue(name).await.err(),
-            Self::Topic(name) => admin.topic_details(name).await.err(),
+            Self::Queue(name) => admin.queue(name).await.err(),
+            Self::Topic(name) => admin.topic(name).await.err(),
             Self::Definition(name) => admin.saga_definition(name).await.err(),
         };
         match error {

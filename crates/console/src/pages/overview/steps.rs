@@ -1,7 +1,7 @@
 //! Sagas that make no progress although none of their steps is stuck yet.
 
 use maud::html;
-use ticketrail_client::saga::{SagaDetails, StepState};
+use ticketrail_client::saga::{SagaInfo, StepState};
 
 use super::{Need, Seen, are, button};
 use crate::look::Look;
@@ -31,7 +31,7 @@ pub(super) fn without_worker(look: &Look, rows: &[&QueueRow]) -> Option<Need> {
 /// The sagas with a step or an undo that fails again and again.
 pub(super) fn failing(look: &Look, seen: &Seen) -> Option<Need> {
     let sagas = seen.failing.as_deref().unwrap_or_default();
-    let line = |saga: &SagaDetails| {
+    let line = |saga: &SagaInfo| {
         let open = saga.current.iter().filter(|step| step.state != StepState::Stuck);
         html! {
             a href=(saga::url(look, saga)) { (saga.key.definition) " " (clip(&saga.key.id, 60)) }

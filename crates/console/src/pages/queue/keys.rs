@@ -1,7 +1,7 @@
 //! The keys of a queue: the largest, what holds each, and its limits.
 
 use maud::{Markup, html};
-use ticketrail_client::{Error, KeyHoldReason, KeyInfo, KeyRule, QueueDetails};
+use ticketrail_client::{Error, KeyHoldReason, KeyInfo, KeyRule, QueueInfo};
 
 use crate::act::Verb;
 use crate::look::Look;
@@ -12,7 +12,7 @@ use crate::ui::{self, chip};
 const KEYS: u32 = 25;
 
 /// The table of keys, if the queue has keys.
-pub(super) async fn section(look: &Look, queue: &QueueDetails) -> Result<Markup, Error> {
+pub(super) async fn section(look: &Look, queue: &QueueInfo) -> Result<Markup, Error> {
     let Some(stats) = queue.stats.keys else { return Ok(html! {}) };
     let page = look.client.admin().list_keys(&queue.name).by_depth().page_size(KEYS).await?;
     let head = html! {

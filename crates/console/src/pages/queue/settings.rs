@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use maud::{Markup, html};
-use ticketrail_client::{QueueDetails, ShedRule};
+use ticketrail_client::{QueueInfo, ShedRule};
 
 use crate::look::Look;
 use crate::text::{clip, count, number, rate, short, size, stamp};
 use crate::ui::{facts, some};
 
-pub(super) fn section(look: &Look, info: &QueueDetails) -> Markup {
+pub(super) fn section(look: &Look, info: &QueueInfo) -> Markup {
     let it = &info.settings;
     let queue = |name: &str| html! { a href=(look.queue(name)) { (name) } };
     let backoff = |(base, cap)| html! { "from " (short(base)) " to " (short(cap)) };

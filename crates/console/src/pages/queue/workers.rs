@@ -1,14 +1,14 @@
 //! The workers of a queue.
 
 use maud::{Markup, html};
-use ticketrail_client::{QueueDetails, QueueWorkers};
+use ticketrail_client::{QueueInfo, QueueWorkers};
 
 use crate::look::Look;
 use crate::text::{ago, clip, count, number, since};
 use crate::ui::{self, chip};
 
 /// A notice, if the queue has no worker.
-pub(super) fn missing(look: &Look, queue: &QueueDetails) -> Markup {
+pub(super) fn missing(look: &Look, queue: &QueueInfo) -> Markup {
     let Some(known) = queue.workers.as_ref().filter(|known| known.no_worker) else { return html! {} };
     html! {
         div.notice.(if known.waiting_sagas.is_empty() { "warn" } else { "bad" }) {
@@ -28,7 +28,7 @@ pub(super) fn missing(look: &Look, queue: &QueueDetails) -> Markup {
 }
 
 /// Who works on the queue.
-pub(super) fn section(look: &Look, queue: &QueueDetails) -> Markup {
+pub(super) fn section(look: &Look, queue: &QueueInfo) -> Markup {
     html! {
         section #workers {
             h2 { "Workers" }
@@ -38,7 +38,7 @@ pub(super) fn section(look: &Look, queue: &QueueDetails) -> Markup {
                     (ui::definition(look, definition))
                     "."
                 },
-                (None, None) => p.none { "Unknown: the leader did not answer, or runs an older version." },
+                (None, None) => p.none { "Unknown: the leader did not answer." },
                 (None, Some(known)) => {
                     @if known.workers.is_empty() {
                         p.none { "None has asked " (since(known.known_since.max(queue.created_at), look.now)) "." }

@@ -1,7 +1,7 @@
 //! What the picture of a saga has no room for: conditions, failed attempts, and the items of its steps.
 
 use maud::{Markup, html};
-use ticketrail_client::saga::{ItemPage, ItemProgress, SagaDetails, SagaInfo, StepDetails, StepState};
+use ticketrail_client::saga::{ItemPage, ItemProgress, SagaInfo, StepState, StepStatus};
 use ticketrail_client::{Error, FailureClass};
 
 use super::{doubt, waits};
@@ -16,7 +16,7 @@ const ITEMS: u32 = 25;
 
 /// A page of the items of one step.
 pub(super) struct Items<'s> {
-    step: &'s StepDetails,
+    step: &'s StepStatus,
     progress: &'s ItemProgress,
     from: u32,
     page: ItemPage,
@@ -25,7 +25,7 @@ pub(super) struct Items<'s> {
 /// Reads a page of each step with items: of the step `asked`, from the index `from` on, and of the others their first.
 pub(super) async fn read_items<'s>(
     look: &Look,
-    saga: &'s SagaDetails,
+    saga: &'s SagaInfo,
     (asked, from): (&str, u32),
 ) -> Result<Vec<Items<'s>>, Error> {
     let mut all = Vec::new();
@@ -38,21 +38,20 @@ pub(super) async fn read_items<'s>(
     Ok(all)
 }
 
-fn state(step: &StepDetails) -> Markup {
+fn state(step: &StepStatus) -> Markup {
     let class = match step.state {
-        _ if step.cancelled => "",
         _ if step.no_worker => "bad",
         StepState::Done => "good",
         StepState::Live => "busy",
         StepState::Unknown | StepState::Undoing | StepState::Undone => "warn",
         StepState::Failed | StepState::Stuck | StepState::GivenUp => "bad",
-        StepState::Pending | StepState::Other => "",
+        StepState::Pending | StepState::Skipped | StepState::Cancelled | StepState::Other => "",
     };
     chip(class, Drawn::from(step).words())
 }
 
 /// The failed attempts of a step that has ended, and of its undo.
-fn past(look: &Look, step: &StepDetails) -> Markup {
+fn past(look: &Look, step: &StepStatus) -> Markup {
     html! {
         @for past in &step.past {
             div { @if past.undo { "Undo: " } (waits::failures(look, past.failures, past.last_failure.as_ref())) }
@@ -63,8 +62,8 @@ fn past(look: &Look, step: &StepDetails) -> Markup {
 }
 
 /// The steps that have a condition, or attempts that failed.
-pub(super) fn notes(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Markup {
-    let when = |step: &StepDetails| plan_of(plan, &step.name).map_or("", |plan| plan.when.as_str());
+pub(super) fn notes(look: &Look, saga: &SagaInfo, plan: &[Plan]) -> Markup {
+    let when = |step: &StepStatus| plan_of(plan, &step.name).map_or("", |plan| plan.when.as_str());
     let noted: Vec<_> = saga.steps.iter().filter(|step| !when(step).is_empty() || !step.past.is_empty()).collect();
     let has_conditions = noted.iter().any(|step| !when(step).is_empty());
     let head = html! {
@@ -124,7 +123,7 @@ pub(super) fn items(look: &Look, saga: &SagaInfo, plan: &[Plan], items: &Items<'
     }
 }
 
-fn open(look: &Look, saga: &SagaInfo, plan: &[Plan], steps: &[StepDetails]) -> Markup {
+fn open(look: &Look, saga: &SagaInfo, plan: &[Plan], steps: &[StepStatus]) -> Markup {
     let head = html! {
         th scope="col" { "Open step" }
         th scope="col" { "State" }

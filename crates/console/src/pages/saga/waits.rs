@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 
 use maud::{Markup, html};
 use ticketrail_client::FailureRecord;
-use ticketrail_client::saga::{
-    ItemProgress, Phase, SagaDetails, SagaEvent, SagaInfo, StepDetails, StepState, StepStatus,
-};
+use ticketrail_client::saga::{ItemProgress, Phase, SagaEvent, SagaInfo, StepState, StepStatus};
 
 use super::{anchor, doubt, object};
 use crate::act::Verb;
@@ -23,7 +21,7 @@ pub(super) fn is_open(step: &StepStatus) -> bool {
 }
 
 /// Whether what is open of a step is its undo. While a saga runs, an optional step gets stuck only in its undo or at its condition.
-pub(crate) fn is_undo(saga: &SagaInfo, plan: &[Plan], step: &StepDetails) -> bool {
+pub(crate) fn is_undo(saga: &SagaInfo, plan: &[Plan], step: &StepStatus) -> bool {
     let is_optional = || plan_of(plan, &step.name).is_some_and(|plan| plan.is_optional);
     let is_at_condition = || stuck_event(saga, step).is_some_and(|event| event.code == "CONDITION");
     let is_stuck_undo = || saga.phase == Phase::Compensating || (is_optional() && !is_at_condition());
@@ -31,7 +29,7 @@ pub(crate) fn is_undo(saga: &SagaInfo, plan: &[Plan], step: &StepDetails) -> boo
 }
 
 /// Who has to do what, so that the saga goes on.
-pub(super) fn notices(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Markup {
+pub(super) fn notices(look: &Look, saga: &SagaInfo, plan: &[Plan]) -> Markup {
     html! {
         @for step in &saga.steps {
             @if step.waits_for_undo {
@@ -48,9 +46,9 @@ pub(super) fn notices(look: &Look, saga: &SagaDetails, plan: &[Plan]) -> Markup 
     }
 }
 
-fn of_items(look: &Look, saga: &SagaInfo, step: &StepDetails, items: &ItemProgress) -> Markup {
+fn of_items(look: &Look, saga: &SagaInfo, step: &StepStatus, items: &ItemProgress) -> Markup {
     let unserved = items.open.iter().filter(|inner| inner.no_worker || inner.held_by.is_some());
-    let by_queue: BTreeMap<&str, &StepDetails> = unserved.map(|inner| (inner.queue.as_str(), inner)).collect();
+    let by_queue: BTreeMap<&str, &StepStatus> = unserved.map(|inner| (inner.queue.as_str(), inner)).collect();
     let is_stuck = step.state == StepState::Stuck;
     let is_undone = saga.phase == Phase::Compensating;
     html! {
@@ -70,7 +68,7 @@ fn of_items(look: &Look, saga: &SagaInfo, step: &StepDetails, items: &ItemProgre
     }
 }
 
-fn of_step(look: &Look, saga: &SagaInfo, plan: &[Plan], step: &StepDetails) -> Markup {
+fn of_step(look: &Look, saga: &SagaInfo, plan: &[Plan], step: &StepStatus) -> Markup {
     let (undo, is_stuck) = (is_undo(saga, plan, step), step.state == StepState::Stuck);
     let class = match (is_stuck || step.no_worker, step.held_by.is_some() || step.failures > 0) {
         (true, _) => "bad",
@@ -115,7 +113,7 @@ fn of_step(look: &Look, saga: &SagaInfo, plan: &[Plan], step: &StepDetails) -> M
 }
 
 /// Why the queue of a step does not deliver its message.
-fn undelivered(look: &Look, step: &StepDetails) -> Markup {
+fn undelivered(look: &Look, step: &StepStatus) -> Markup {
     let queue = html! { a href=(look.queue(&step.queue)) { (step.queue) } };
     html! {
         @if step.no_worker { p { strong { "No worker is receiving" } " from " (queue) "." } }
@@ -124,7 +122,7 @@ fn undelivered(look: &Look, step: &StepDetails) -> Markup {
 }
 
 /// What an open step waits for, and its last failure, for a cell of a table.
-pub(crate) fn in_short(look: &Look, step: &StepDetails) -> Markup {
+pub(crate) fn in_short(look: &Look, step: &StepStatus) -> Markup {
     html! {
         @if step.state == StepState::Stuck { "waits for an operator" }
         @else if let Some(held_by) = &step.held_by { "held back: " (clip(held_by, 80)) }
@@ -173,7 +171,7 @@ fn who(look: &Look, saga: &SagaInfo, step: &StepStatus) -> Markup {
 }
 
 /// What an operator can do with an open step.
-pub(super) fn help(look: &Look, saga: &SagaInfo, plan: &[Plan], step: &StepDetails) -> Markup {
+pub(super) fn help(look: &Look, saga: &SagaInfo, plan: &[Plan], step: &StepStatus) -> Markup {
     let object = || object(saga, &step.name, is_undo(saga, plan, step));
     if step.restored {
         return html! {

@@ -8,7 +8,7 @@ use axum::routing::MethodRouter;
 use futures::StreamExt as _;
 use maud::{Markup, html};
 use serde::Deserialize;
-use ticketrail_client::saga::{Phase, SagaDetails, StepState};
+use ticketrail_client::saga::{Phase, SagaInfo, StepState};
 
 use super::Groups;
 use crate::act::{Object, Verb, warnings};
@@ -91,7 +91,7 @@ async fn line(look: &Look, choice: &Choice, row: Row, was_stuck: bool) -> (Line,
     let shadow = if is_shadow { "1" } else { "" };
     let chosen = Object { name, id, step, shadow: shadow.to_owned(), ..Object::default() };
     let read = async {
-        let saga = saga::of_definition(look, &chosen.name, is_shadow).get(&chosen.id).details().await?;
+        let saga = saga::of_definition(look, &chosen.name, is_shadow).get(&chosen.id).await?;
         let targets = targets(look, choice.verb, &chosen, &saga, &saga::read_plan(look, &saga).await?);
         Ok::<_, Problem>(if targets.is_empty() {
             (Outcome::Skipped(why_not(choice.verb, &saga)), targets)
@@ -129,7 +129,7 @@ async fn line(look: &Look, choice: &Choice, row: Row, was_stuck: bool) -> (Line,
     (Line { row: packed, name, outcome }, targets)
 }
 
-fn targets(look: &Look, verb: Verb, chosen: &Object, saga: &SagaDetails, plan: &[Plan]) -> Vec<Target> {
+fn targets(look: &Look, verb: Verb, chosen: &Object, saga: &SagaInfo, plan: &[Plan]) -> Vec<Target> {
     if matches!(verb, Verb::CancelSaga | Verb::UndoSaga) {
         let fits = if verb == Verb::UndoSaga { saga.marked } else { saga.deadline.is_some() && !saga.marked };
         let warning = warnings::of_unreached(&warnings::unreached(saga, plan));
@@ -159,20 +159,20 @@ fn targets(look: &Look, verb: Verb, chosen: &Object, saga: &SagaDetails, plan: &
 }
 
 /// The stuck steps of a saga, and since when.
-fn stuck_steps(saga: &SagaDetails) -> Vec<(&str, Option<SystemTime>)> {
+fn stuck_steps(saga: &SagaInfo) -> Vec<(&str, Option<SystemTime>)> {
     let stuck = super::single_steps(saga).filter(|step| step.state == StepState::Stuck);
     stuck.map(|step| (step.name.as_str(), step.since)).collect()
 }
 
 /// Hashes how far a saga is. Attempts and the progress of items do not count, or a busy saga could never be cancelled.
-pub(crate) fn hash_progress(saga: &SagaDetails, hasher: &mut DefaultHasher) {
+pub(crate) fn hash_progress(saga: &SagaInfo, hasher: &mut DefaultHasher) {
     let states: Vec<StepState> = saga.steps.iter().map(|step| step.state).collect();
     // A signal that comes early leaves its step pending.
     let early = saga.events.iter().filter(|event| event.event_type == "step_early").count();
     (states, early, stuck_steps(saga), &saga.halted_by).hash(hasher);
 }
 
-fn digest(saga: &SagaDetails, targets: &[Target]) -> u64 {
+fn digest(saga: &SagaInfo, targets: &[Target]) -> u64 {
     let mut hasher = DefaultHasher::new();
     for Target { object, since, warning } in targets {
         (&object.step, &object.undo, since, warning.as_ref().map(|warning| &warning.0)).hash(&mut hasher);
@@ -184,7 +184,7 @@ fn digest(saga: &SagaDetails, targets: &[Target]) -> u64 {
     hasher.finish()
 }
 
-fn why_not(verb: Verb, saga: &SagaDetails) -> String {
+fn why_not(verb: Verb, saga: &SagaInfo) -> String {
     let is_cancel = matches!(verb, Verb::CancelSaga | Verb::UndoSaga);
     if saga.phase != Phase::Running && (is_cancel || saga.phase != Phase::Compensating) {
         return format!("it is {}", saga.phase.as_str());

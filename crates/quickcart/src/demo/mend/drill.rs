@@ -133,7 +133,7 @@ impl Drill {
     async fn start(&mut self) -> anyhow::Result<()> {
         self.nodes.serve(&self.board).await?;
         setup::queues(&self.client).await?;
-        self.client.admin().create_queue_with(RELEASE, QueueConfig::default()).await?;
+        self.client.admin().create_queue(RELEASE, QueueConfig::default()).await?;
         self.client.admin().pause_queue(RELEASE, Pause::default()).await?;
         setup::define(&self.rail, &self.dir, &self.nodes.addresses(), &mistaken()).await?;
         self.board.event("version 1 forgets the payment's undo, and misspells the store's queue");

@@ -27,7 +27,7 @@ pub(super) async fn keep_subscriptions(client: &Client, changes: Vec<Change>) ->
 /// The definition with unfinished sagas that a queue feeds, unless its newest version names the queue after these changes.
 async fn drains_for(client: &Client, queue: &str, changes: &[Change]) -> Result<Option<String>, Error> {
     let admin = client.admin();
-    let fed = match admin.queue_details(queue).await {
+    let fed = match admin.queue_with_workers(queue).await {
         Err(error) if error.reason() == Some(&Reason::QueueNotFound) => None,
         details => details?.feeds_saga,
     };

@@ -42,7 +42,7 @@ pub(super) async fn advise(client: &Client, wanted: &Topology, there: &There, ch
     if after.changed.contains(&Part::Defaults) {
         key_advice::warn_of_defaults(namespace, after.defaults);
     }
-    let mut sources = KeySources::new(client, Some(after.defaults)).await?;
+    let mut sources = KeySources::new(client, Some(after.defaults));
     if !after.sagas.is_empty() && !client.admin().views_all_names().await? {
         // A queue that the list lacks may exist, with any settings.
         for queue in after.sagas.values().flat_map(SagaTable::step_queues) {

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use ticketrail_client::{Client, Error, KeyRule};
+use ticketrail_client::{Client, KeyRule};
 
 use crate::exit::Failure;
-use crate::key_advice::KEY_OPERATIONS_FORMAT;
 use crate::settings::rule::Rules;
 use crate::topology::{Action, Change, There};
 
@@ -14,14 +13,10 @@ const RULES: usize = 10_000;
 /// The most rules in a request.
 const BATCH: usize = 500;
 
-/// The changes in their order, as requests: the rules of one queue go together if the cluster can take that, and all else alone.
-pub(super) async fn batches<'a, 'b>(
-    client: &Client,
-    changes: &'a [&'b Change],
-) -> Result<Vec<&'a [&'b Change]>, Error> {
-    let runs: Vec<_> = changes.chunk_by(|a, b| queue_of(a).is_some() && queue_of(a) == queue_of(b)).collect();
-    let is_batched = runs.len() < changes.len() && client.admin().has_format(KEY_OPERATIONS_FORMAT).await?;
-    Ok(runs.into_iter().flat_map(|run| run.chunks(if is_batched { BATCH } else { 1 })).collect())
+/// The changes in their order, as requests: the rules of one queue go together, and all else alone.
+pub(super) fn batches<'a, 'b>(changes: &'a [&'b Change]) -> Vec<&'a [&'b Change]> {
+    let runs = changes.chunk_by(|a, b| queue_of(a).is_some() && queue_of(a) == queue_of(b));
+    runs.flat_map(|run| run.chunks(BATCH)).collect()
 }
 
 /// The namespace and the queue, if it changes a rule.
@@ -61,8 +56,7 @@ pub(super) async fn check_count(client: &Client, there: &There, changes: &[Chang
             let keys = admin.list_keys(queue).rules_only().all_pages().await?.into_iter();
             let paused: BTreeSet<String> =
                 keys.filter(|key| key.rule.is_some_and(|rule| rule.paused == Some(true))).map(|key| key.key).collect();
-            counted =
-                if admin.has_format(KEY_OPERATIONS_FORMAT).await? { &counted - &paused } else { &counted | &paused };
+            counted = &counted - &paused;
         }
         if counted.len() > RULES {
             return Err(Failure::usage(

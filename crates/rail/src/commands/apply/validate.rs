@@ -1,6 +1,6 @@
 //! Asks the server whether it would make all changes, before the first one is made.
 
-use ticketrail_client::{Client, Code, Error, Plan, Refusal};
+use ticketrail_client::{Client, Error, Plan, Refusal};
 
 use super::rules;
 use crate::exit::Failure;
@@ -50,20 +50,20 @@ fn unchanged(failure: Failure) -> Failure {
 
 type Refused<'a> = Vec<(&'a Change, Refusal)>;
 
-/// Checks the changes of one namespace, each as if those before it were made. `None`: the server cannot.
+/// Checks the changes of one namespace, each as if those before it were made. `None`: there are too many.
 async fn together<'a>(client: &Client, changes: &[&'a Change], is_dry_run: bool) -> Result<Option<Refused<'a>>, Error> {
     // The refusal of a batch does not say which of its rules is wrong, so they go alone while they fit.
     let batches = match changes.len() {
         ..=TOGETHER => changes.chunks(1).collect(),
-        _ => rules::batches(client, changes).await?,
+        _ => rules::batches(changes),
     };
     if batches.len() > TOGETHER {
         return Ok(None);
     }
     let add = |plan: Plan, batch: &&[&Change]| match batch[0].action.clone() {
-        Action::SetNamespace { defaults, auto_create } => plan.set_namespace_with(defaults, auto_create),
-        Action::CreateQueue { queue, settings } => plan.create_queue_with(queue, settings),
-        Action::UpdateQueue { queue, settings } => plan.update_queue_with(queue, settings),
+        Action::SetNamespace { defaults, auto_create } => plan.set_namespace(defaults, auto_create),
+        Action::CreateQueue { queue, settings } => plan.create_queue(queue, settings),
+        Action::UpdateQueue { queue, settings } => plan.update_queue(queue, settings),
         Action::DeleteQueue { queue, .. } => plan.delete_queue(queue),
         Action::PutKeyRule { queue, .. } => plan.replace_key_rules(queue, rules::of(batch)),
         Action::PutDependency { dependency, settings, .. } => plan.put_dependency(dependency, settings),
@@ -76,18 +76,9 @@ async fn together<'a>(client: &Client, changes: &[&'a Change], is_dry_run: bool)
         Action::PutSchedule { schedule, table, .. } => plan.put_schedule(table.put(&client.schedule(schedule))),
         Action::DeleteSchedule { schedule } => plan.delete_schedule(schedule),
     };
-    // A server of 0.2.0 takes a change of a saga or a schedule for one without a request.
-    let is_unknown = |(_, why): &(usize, Refusal)| why.metadata.get("field").is_some_and(|field| field == "request");
     let (admin, plan) = (client.admin(), batches.iter().fold(Plan::default(), add));
     let checked = if is_dry_run { admin.validate().plan(plan).await } else { admin.validate().fenced_plan(plan).await };
-    match checked {
-        Ok(refused) if refused.iter().any(is_unknown) => Ok(None),
-        Ok(refused) => {
-            Ok(Some(refused.into_iter().filter_map(|(at, why)| Some(blame(batches.get(at)?, why))).collect()))
-        }
-        Err(Error::Refused(refusal)) if refusal.code == Code::Unimplemented => Ok(None),
-        Err(error) => Err(error),
-    }
+    Ok(Some(checked?.into_iter().filter_map(|(at, why)| Some(blame(batches.get(at)?, why))).collect()))
 }
 
 /// The first change of a refused batch, and why it is refused.
@@ -98,10 +89,10 @@ fn blame<'a>(batch: &[&'a Change], mut why: Refusal) -> (&'a Change, Refusal) {
     (batch[0], why)
 }
 
-/// Checks what a server of 0.1.0 can check.
+/// Checks those changes that the server can check alone.
 async fn one_by_one<'a>(client: &Client, changes: &[&'a Change], all: &[Change]) -> Result<Refused<'a>, Error> {
     output::say(format!(
-        "only saga definitions and the settings of queues and namespaces are checked beforehand: the server is older than this program, or one \
+        "only saga definitions and the settings of queues and namespaces are checked beforehand: one \
          namespace has more than {TOGETHER} changes"
     ));
     let mut refused = Vec::new();
@@ -121,16 +112,14 @@ async fn would_succeed(client: &Client, change: &Change, all: &[Change]) -> Resu
     let validate = admin.validate();
     match &change.action {
         Action::SetNamespace { defaults, auto_create } => {
-            validate.set_namespace_with(&change.namespace, defaults.clone(), *auto_create).await
+            validate.set_namespace(&change.namespace, defaults.clone(), *auto_create).await
         }
         Action::CreateQueue { queue, settings } => match with_new_defaults(settings, &change.namespace, all) {
-            Some(settings) => {
-                validate.create_queue_with(queue, without_new_ones(&settings, &change.namespace, all)).await
-            }
+            Some(settings) => validate.create_queue(queue, without_new_ones(&settings, &change.namespace, all)).await,
             None => Ok(()),
         },
         Action::UpdateQueue { queue, settings } => {
-            validate.update_queue_with(queue, without_new_ones(settings, &change.namespace, all)).await
+            validate.update_queue(queue, without_new_ones(settings, &change.namespace, all)).await
         }
         Action::PutSaga { file, .. } => validate.put_saga_definition(file.definition.clone()).await,
         Action::DeleteQueue { .. }

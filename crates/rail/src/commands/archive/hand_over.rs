@@ -6,7 +6,7 @@ use clap::Args;
 use serde::Serialize;
 use ticketrail_archive::handover::Outcome;
 use ticketrail_archive::{Archive, Error};
-use ticketrail_client::{Admin, ClusterInfo, ClusterSeal, Code};
+use ticketrail_client::{Admin, ClusterInfo, ClusterSeal};
 
 use super::Place;
 use crate::connect::Connection;
@@ -55,17 +55,7 @@ pub(super) async fn run(args: HandOverArgs, format: Format) -> Result<Exit, Fail
         let what = format!("expected cluster {meant}, but cluster {id} answers");
         return Err(Failure::new(Exit::Conflict, what, "name only that cluster's nodes with --address"));
     }
-    let found = match admin.check_seal(id).await {
-        Err(ticketrail_client::Error::Refused(refusal)) if refusal.code == Code::Unimplemented => {
-            let what = "expected a cluster that can be sealed, but it runs a version before 0.4.0";
-            return Err(Failure::new(
-                Exit::Conflict,
-                what,
-                "upgrade all nodes, then run `rail cluster finalize-upgrade`",
-            ));
-        }
-        found => found?,
-    };
+    let found = admin.check_seal(id).await?;
     if !args.cancel {
         seal(&args, &admin, id, &found).await?;
     } else if found.number != 0 {

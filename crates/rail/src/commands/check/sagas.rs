@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use serde::Serialize;
 use ticketrail_client::Error;
-use ticketrail_client::saga::{Phase, SagaCounts, SagaDetails, StepState};
+use ticketrail_client::saga::{Phase, SagaCounts, SagaInfo, StepState};
 
 use super::{Figure, Health, above, count, line, print};
 use crate::connect::Connection;
@@ -111,7 +111,7 @@ async fn look(connection: &Connection, args: &Sagas) -> Result<Seen, Error> {
     let without_worker = found.iter().flat_map(|info| info.queues_without_worker.clone()).collect();
     let mut seen = Seen { unfinished, stuck, undone, age: None, failing, example: None, without_worker };
     if let Some(info) = found.iter().find(|info| info.failing > 0) {
-        let page = client.saga(&info.definition).list().failing().page_size(1).details().await?;
+        let page = client.saga(&info.definition).list().failing().page_size(1).await?;
         seen.example = page.sagas.first().and_then(failure);
     }
     let Thresholds { age_warn, age_crit, .. } = args.thresholds;
@@ -130,7 +130,7 @@ async fn look(connection: &Connection, args: &Sagas) -> Result<Seen, Error> {
 }
 
 /// The step of a saga that has failed most often, and why.
-fn failure(saga: &SagaDetails) -> Option<String> {
+fn failure(saga: &SagaInfo) -> Option<String> {
     let step = saga.current.iter().filter(|step| step.state != StepState::Stuck).max_by_key(|step| step.failures)?;
     let last = step.last_failure.as_ref()?;
     let undo = if step.state == StepState::Undoing { "the undo of " } else { "" };

@@ -125,7 +125,7 @@ async fn missing(
         None => {
             let admin = client.admin();
             let found = match &schedule.target {
-                Some(ScheduleTarget::Enqueue { .. }) => admin.describe_queue(name).await.map(drop),
+                Some(ScheduleTarget::Enqueue { .. }) => admin.queue(name).await.map(drop),
                 Some(ScheduleTarget::Publish { .. }) => admin.topic(name).await.map(drop),
                 Some(ScheduleTarget::Saga(_)) | None => admin.saga_definition(name).await.map(drop),
             };

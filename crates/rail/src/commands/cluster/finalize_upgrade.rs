@@ -1,7 +1,7 @@
 //! `rail cluster finalize-upgrade`: switches an upgraded cluster to the newest format.
 
 use serde::Serialize;
-use ticketrail_client::{Admin, Code, Error};
+use ticketrail_client::Admin;
 
 use crate::confirm::{Sure, confirm};
 use crate::exit::{Exit, Failure};
@@ -24,22 +24,13 @@ impl Card for FinalizedCard {
 }
 
 pub(super) async fn run(admin: &Admin, sure: &Sure, format: Format) -> Result<Exit, Failure> {
-    let (cluster, versions) = admin.cluster_with_versions().await?;
-    // A node of 0.1.0 reports no format, and the call that follows may reach another node.
-    if versions.pending_format.is_some() || versions.entry_format.is_none() {
+    let pending_format = admin.cluster().await?.pending_format;
+    if pending_format.is_some() {
         confirm(sure, "switch to the newest format? No node can be rolled back after that")?;
     }
-    let done = match admin.finalize_upgrade().await {
-        Err(Error::Refused(refusal)) if refusal.code == Code::Unimplemented => {
-            let node = cluster.answered_by;
-            let name = cluster.members.iter().find(|member| member.node_id == node).map_or("", |member| &member.name);
-            let what = format!("expected every member to be upgraded, but node {node} ({name}) runs 0.1.0");
-            return Err(Failure::new(Exit::Conflict, what, "upgrade all nodes first"));
-        }
-        done => done?,
-    };
+    let done = admin.finalize_upgrade().await?;
     // A node that is not upgraded yet takes its own format for the newest.
-    if let Some(pending) = versions.pending_format.filter(|pending| done.entry_format < *pending) {
+    if let Some(pending) = pending_format.filter(|pending| done.entry_format < *pending) {
         let what = format!(
             "expected every member to be upgraded to format {pending}, but the node that answered knows only format {}",
             done.entry_format

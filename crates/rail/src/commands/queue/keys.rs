@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 use ticketrail_client::command_line::{command_in, key_text};
-use ticketrail_client::{Admin, Error, KeyHoldReason, KeyInfo, ListKeys, QueueDetails};
+use ticketrail_client::{Admin, Error, KeyHoldReason, KeyInfo, ListKeys, QueueInfo};
 
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Format};
@@ -86,7 +86,7 @@ pub(super) async fn list(admin: &Admin, args: List, format: Format) -> Result<Ex
         None if by_name => first(call, limit.unwrap_or(u32::MAX)).await?,
         None => largest(call, limit.unwrap_or(PAGE)).await?,
     };
-    let info = admin.describe_queue(&queue).await?;
+    let info = admin.queue(&queue).await?;
     let unlimited = keys.iter().find_map(|key| without_a_value(&info, key));
     let lines: Vec<KeyLine> = keys.into_iter().map(|key| KeyLine::new(key, cluster_time(&info))).collect();
     output::list(format, &lines)?;
@@ -101,7 +101,7 @@ pub(super) async fn list(admin: &Admin, args: List, format: Format) -> Result<Ex
 }
 
 /// A note if all messages of a queue with keys are older than those. A list of keys does not show them.
-pub(super) fn older_messages(queue: &QueueDetails) -> Option<String> {
+pub(super) fn older_messages(queue: &QueueInfo) -> Option<String> {
     let depth = queue.stats.depth();
     (queue.stats.keys?.keys == 0 && depth > 0).then(|| {
         format!(
@@ -112,7 +112,7 @@ pub(super) fn older_messages(queue: &QueueDetails) -> Option<String> {
 }
 
 /// A note if messages escape the queue's limits in the empty key, which is where a misspelt `key_by` puts all of them.
-fn without_a_value(queue: &QueueDetails, key: &KeyInfo) -> Option<String> {
+fn without_a_value(queue: &QueueInfo, key: &KeyInfo) -> Option<String> {
     let key_by = queue.settings.key_by.as_deref().filter(|key_by| !key_by.is_empty())?;
     (key.key.is_empty() && key.depth > 0 && key.rule.is_none()).then(|| {
         format!(
@@ -188,13 +188,13 @@ pub(super) async fn change(admin: &Admin, verb: Verb, format: Format) -> Result<
             }
         }
     }
-    let (key, queue) = (admin.key(queue, key).await?, admin.describe_queue(queue).await?);
+    let (key, queue) = (admin.key(queue, key).await?, admin.queue(queue).await?);
     key_advice::warn_of_leftovers(admin, &queue).await?;
     output::card(format, &KeyLine::new(key, cluster_time(&queue)))?;
     Ok(Exit::Ok)
 }
 
 /// The time at which the cluster described a queue, if a message was ready. This machine's clock may differ from it.
-pub(super) fn cluster_time(queue: &QueueDetails) -> Option<SystemTime> {
+pub(super) fn cluster_time(queue: &QueueInfo) -> Option<SystemTime> {
     queue.stats.oldest_ready_at?.checked_add(queue.stats.oldest_ready_age?)
 }

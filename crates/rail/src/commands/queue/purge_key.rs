@@ -57,7 +57,7 @@ pub(super) async fn run(
     sure: &Sure,
     format: Format,
 ) -> Result<Exit, Failure> {
-    let info = client.admin().describe_queue(&queue).await?;
+    let info = client.admin().queue(&queue).await?;
     let peek = client.queue(&queue).peek().key(&key).omit_bodies().page_size(PAGE);
     let (free, last) = count(&peek, keys::cluster_time(&info)).await?;
     confirm(sure, &format!("remove {free} messages with the key {} from {queue}?", key_text(&key)))?;
@@ -77,7 +77,7 @@ pub(super) async fn run(
             purged.queue,
             key_text(&purged.key)
         ));
-    } else if let Some(note) = keys::older_messages(&client.admin().describe_queue(&purged.queue).await?) {
+    } else if let Some(note) = keys::older_messages(&client.admin().queue(&purged.queue).await?) {
         output::say(note);
     }
     Ok(if purged.left.leased + purged.left.of_sagas == 0 { Exit::Ok } else { Exit::Partly })

@@ -69,7 +69,7 @@ pub(super) async fn run(client: &Client, args: Cancel, format: Format) -> Result
     let which = Which { definition, id, shadow };
     if force {
         let mut unreached = Unreached::default();
-        match which.of(client).get(&which.id).details().await {
+        match which.of(client).get(&which.id).await {
             Ok(saga) => unreached.add(client, &saga).await?,
             // The cancel is remembered.
             Err(error) if error.reason() == Some(&Reason::SagaNotFound) => {}
@@ -109,7 +109,7 @@ async fn all(
     let selected: Vec<_> = found.iter().filter(|saga| selection.has_cause_of(saga)).map(Selected::halted).collect();
     let mut unreached = Unreached::default();
     let mut details =
-        futures::stream::iter(selected.iter().map(|saga| saga.sagas(client).get(&saga.id).details())).buffered(AT_ONCE);
+        futures::stream::iter(selected.iter().map(|saga| saga.sagas(client).get(&saga.id))).buffered(AT_ONCE);
     while let Some(saga) = details.next().await {
         unreached.add(client, &saga?).await?;
     }

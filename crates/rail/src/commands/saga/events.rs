@@ -6,9 +6,6 @@ use crate::output;
 use crate::saga_file::SagaFile;
 use crate::saga_file::table::SagaTable;
 
-/// The first format in which such a queue goes on serving older sagas.
-const DRAINING_FORMAT: u32 = 11;
-
 /// Says what becomes of that queue, if the file no longer names it.
 pub(in crate::commands) async fn advise_of_events(client: &Client, file: &SagaFile) -> Result<(), Error> {
     let (admin, name) = (client.admin(), file.definition.name());
@@ -23,13 +20,8 @@ pub(in crate::commands) async fn advise_of_events(client: &Client, file: &SagaFi
     let sagas = format!("{name}'s unfinished sagas ({})", stored.unfinished);
     let what = if stored.unfinished == 0 {
         format!("the cluster will no longer take the events in {queue}")
-    } else if admin.cluster_with_versions().await?.1.entry_format >= Some(DRAINING_FORMAT) {
-        format!("the events in {queue} are taken until {sagas} have ended; keep its subscriptions until then")
     } else {
-        format!(
-            "warning: the events in {queue} will no longer reach {sagas}; they do if the upgrade is finalized before this \
-             version is stored"
-        )
+        format!("the events in {queue} are taken until {sagas} have ended; keep its subscriptions until then")
     };
     output::say(format!("{}: {what}", file.origin));
     if let Some(next) = after {

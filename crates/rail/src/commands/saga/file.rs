@@ -119,7 +119,7 @@ pub(in crate::commands) fn advise(file: &SagaFile) {
 async fn name_missing(client: &Client, file: &SagaFile) -> Result<(), Error> {
     let admin = client.admin();
     let definition = SagaTable::of(&file.definition);
-    let queues: Vec<String> = admin.describe_queues().await?.into_iter().map(|info| info.name).collect();
+    let queues: Vec<String> = admin.queues().await?.into_iter().map(|info| info.name).collect();
     let topics: Vec<String> = admin.topics().await?.into_iter().map(|info| info.name).collect();
     let missing = |names: Vec<&String>, known: &[String]| {
         let names = names.into_iter().filter(|name| !name.is_empty() && !known.contains(name)).cloned();

@@ -5,11 +5,9 @@ use std::collections::BTreeMap;
 use ticketrail_client::command_line::command_in;
 use ticketrail_client::{Client, Error, QueueConfig, Reason};
 
-use crate::key_advice::KEY_OPERATIONS_FORMAT;
 use crate::output;
 use crate::saga_file::SagaFile;
 use crate::saga_file::table::{SagaTable, StepTable};
-use crate::settings::has_key_by;
 
 /// Where the queues of a namespace find their keys.
 pub(in crate::commands) struct KeySources {
@@ -18,17 +16,15 @@ pub(in crate::commands) struct KeySources {
     queues: BTreeMap<String, Option<String>>,
     /// The same for a queue that a saga creates.
     inherited: Option<String>,
-    /// Whether the namespace has a `key_by` that such a queue does not get.
-    is_lost: bool,
 }
 
 /// Warns of a definition that is stored by itself.
 pub(super) async fn advise_of_keys(client: &Client, file: &SagaFile) -> Result<(), Error> {
     let (admin, table) = (client.admin(), SagaTable::of(&file.definition));
-    let defaults = visible(admin.describe_namespace(client.namespace()).await)?.map(|namespace| namespace.defaults);
-    let mut sources = KeySources::new(client, defaults.as_ref()).await?;
+    let defaults = visible(admin.namespace(client.namespace()).await)?.map(|namespace| namespace.defaults);
+    let mut sources = KeySources::new(client, defaults.as_ref());
     for queue in table.step_queues() {
-        match admin.describe_queue(queue).await {
+        match admin.queue(queue).await {
             Err(error) if error.reason() == Some(&Reason::QueueNotFound) => {}
             found => sources.add(queue, visible(found)?.as_ref().map(|queue| &queue.settings)),
         }
@@ -58,10 +54,8 @@ fn key_by(settings: &QueueConfig) -> String {
 
 impl KeySources {
     /// Those of the client's namespace with these defaults, and no queues yet.
-    pub(in crate::commands) async fn new(client: &Client, defaults: Option<&QueueConfig>) -> Result<Self, Error> {
-        let is_lost = defaults.is_some_and(has_key_by) && !client.admin().has_format(KEY_OPERATIONS_FORMAT).await?;
-        let inherited = if is_lost { Some(String::new()) } else { defaults.map(key_by) };
-        Ok(Self { namespace: client.namespace().to_owned(), queues: BTreeMap::new(), inherited, is_lost })
+    pub(in crate::commands) fn new(client: &Client, defaults: Option<&QueueConfig>) -> Self {
+        Self { namespace: client.namespace().to_owned(), queues: BTreeMap::new(), inherited: defaults.map(key_by) }
     }
 
     pub(in crate::commands) fn add(&mut self, queue: &str, settings: Option<&QueueConfig>) {
@@ -106,14 +100,10 @@ impl KeySources {
         let exists = self.queues.contains_key(queue);
         let has_key = !step.key.is_empty()
             || !step.queue.is_empty() && self.of(&step.queue).is_some_and(|source| !source.is_empty());
-        let why = if self.is_lost && !exists {
-            format!(
-                ": before format {KEY_OPERATIONS_FORMAT}, a queue that a saga creates does not inherit that of its namespace"
-            )
-        } else if has_key {
-            String::new()
-        } else if self.is_lost || self.inherited.as_ref().is_some_and(|source| !source.is_empty()) {
-            ", although its namespace has one".to_owned()
+        let why = if has_key {
+            ""
+        } else if self.inherited.as_ref().is_some_and(|source| !source.is_empty()) {
+            ", although its namespace has one"
         } else {
             return None;
         };

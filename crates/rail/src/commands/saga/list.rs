@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use futures::StreamExt as _;
 use ticketrail_client::command_line::command_in;
-use ticketrail_client::saga::{DefinitionInfo, ListCall, Phase, SagaDetails};
+use ticketrail_client::saga::{DefinitionInfo, ListCall, Phase, SagaInfo};
 use ticketrail_client::{Client, Error, Reason};
 
 use crate::exit::{Exit, Failure};
@@ -129,7 +129,7 @@ fn calls(client: &Client, definition: Option<&str>) -> ListCall {
 }
 
 /// The saga with this id or search key, whatever its definition. If there are several, they are listed.
-pub(super) async fn find(client: &Client, key: &str, format: Format) -> Result<Option<SagaDetails>, Failure> {
+pub(super) async fn find(client: &Client, key: &str, format: Format) -> Result<Option<SagaInfo>, Failure> {
     let mut found = sagas(client.sagas().search_key(key).newest_first(), LIMIT).await?;
     match found.sagas.len() {
         0 => {
@@ -157,7 +157,7 @@ async fn is_known(client: &Client, definition: Option<&str>) -> Result<(), Error
 
 /// Sagas that were found, and whether there are more.
 pub(in crate::commands) struct Found {
-    pub(in crate::commands) sagas: Vec<SagaDetails>,
+    pub(in crate::commands) sagas: Vec<SagaInfo>,
     more: bool,
 }
 
@@ -168,8 +168,8 @@ pub(in crate::commands) async fn sagas(call: ListCall, limit: usize) -> Result<F
     while found.sagas.len() < limit {
         let call = call.clone().page_size(u32::try_from((limit - found.sagas.len()).min(1_000)).unwrap_or(1_000));
         let page = match next.take() {
-            Some(token) => call.after(token).details().await?,
-            None => call.details().await?,
+            Some(token) => call.after(token).await?,
+            None => call.await?,
         };
         found.sagas.extend(page.sagas);
         found.more = page.next.is_some();
@@ -198,14 +198,15 @@ fn say_more(found: &Found) {
 pub(super) const AT_ONCE: usize = 16;
 
 /// Reads each of the sagas with its steps. Those that were forgotten meanwhile are left out.
-pub(super) async fn each(client: &Client, found: &Found) -> Result<Vec<SagaDetails>, Error> {
+pub(super) async fn each(client: &Client, found: &Found) -> Result<Vec<SagaInfo>, Error> {
     let looks = found.sagas.iter().map(|saga| {
         let sagas = client.saga(&saga.key.definition);
         let sagas = if saga.shadow { sagas.shadow() } else { sagas };
-        sagas.get(&saga.key.id).details()
+        sagas.get(&saga.key.id).into_future()
     });
-    let looks: Vec<Result<SagaDetails, Error>> = futures::stream::iter(looks).buffered(AT_ONCE).collect().await;
-    let is_there = |look: &Result<SagaDetails, Error>| !matches!(look, Err(error) if error.reason() == Some(&Reason::SagaNotFound));
+    let looks: Vec<Result<SagaInfo, Error>> = futures::stream::iter(looks).buffered(AT_ONCE).collect().await;
+    let is_there =
+        |look: &Result<SagaInfo, Error>| !matches!(look, Err(error) if error.reason() == Some(&Reason::SagaNotFound));
     looks.into_iter().filter(is_there).collect()
 }
 

@@ -3,7 +3,7 @@
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 use ticketrail_client::Client;
-use ticketrail_client::saga::{Saga, SagaDetails, StepDetails, StepState};
+use ticketrail_client::saga::{Saga, SagaInfo, StepState, StepStatus};
 
 use crate::exit::Failure;
 use crate::output::{self, Format, Row};
@@ -53,7 +53,7 @@ impl Selection {
     }
 
     /// Whether it selects a step.
-    pub(super) fn has(&self, saga: &SagaDetails, step: &StepDetails) -> bool {
+    pub(super) fn has(&self, saga: &SagaInfo, step: &StepStatus) -> bool {
         self.code.as_deref().is_none_or(|code| stuck_code(saga, step) == Some(code))
             && (self.cause.is_none() || (step.restored && self.has_cause_of(saga)))
     }
@@ -78,7 +78,7 @@ impl Selection {
     }
 
     /// Whether a saga is stuck after a restore, for the selected cause.
-    pub(super) fn has_cause_of(&self, saga: &SagaDetails) -> bool {
+    pub(super) fn has_cause_of(&self, saga: &SagaInfo) -> bool {
         saga.halted_by.as_deref().is_some_and(|by| self.cause.is_none_or(|cause| cause.as_str() == by))
     }
 }
@@ -97,7 +97,7 @@ pub(super) struct Selected {
 }
 
 impl Selected {
-    pub(super) fn step(saga: &SagaDetails, step: &StepDetails) -> Self {
+    pub(super) fn step(saga: &SagaInfo, step: &StepStatus) -> Self {
         Self {
             step: step.name.clone(),
             code: stuck_code(saga, step).unwrap_or_default().to_owned(),
@@ -107,7 +107,7 @@ impl Selected {
     }
 
     /// A saga that is stuck after a restore.
-    pub(super) fn halted(saga: &SagaDetails) -> Self {
+    pub(super) fn halted(saga: &SagaInfo) -> Self {
         let step = saga.current.iter().find(|step| step.state == StepState::Stuck && step.restored);
         Self {
             definition: saga.key.definition.clone(),

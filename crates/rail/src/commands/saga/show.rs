@@ -2,7 +2,6 @@
 
 use clap::Args;
 use ticketrail_client::Client;
-use ticketrail_client::saga::SagaDetails;
 
 use super::{Which, list};
 use crate::clock;
@@ -40,9 +39,7 @@ pub(super) async fn run(client: &Client, args: Show, format: Format) -> Result<(
     let which = match &args.id {
         Some(id) => Which { definition: args.first.clone(), id: id.clone(), shadow: args.shadow },
         None => match list::find(client, &args.first, format).await? {
-            Some(SagaDetails { info, .. }) => {
-                Which { definition: info.key.definition, id: info.key.id, shadow: info.shadow }
-            }
+            Some(info) => Which { definition: info.key.definition, id: info.key.id, shadow: info.shadow },
             None => return Ok(()),
         },
     };
@@ -50,7 +47,7 @@ pub(super) async fn run(client: &Client, args: Show, format: Format) -> Result<(
         return items(client, &which, step, &args, format).await;
     }
     let get = which.of(client).get(&which.id);
-    let saga = if args.payloads { get.with_payloads() } else { get }.details().await?;
+    let saga = if args.payloads { get.with_payloads() } else { get }.await?;
     let card = SagaCard::new(&saga, &Around::of(client, &saga).await?, args.payloads, clock::wall());
     output::card(format, &card)?;
     // For people, its steps and its timeline follow as tables.
@@ -65,7 +62,7 @@ pub(super) async fn run(client: &Client, args: Show, format: Format) -> Result<(
 
 /// Lists the steps of some items of `step`.
 async fn items(client: &Client, which: &Which, step: &str, args: &Show, format: Format) -> Result<(), Failure> {
-    let saga = which.of(client).get(&which.id).details().await?;
+    let saga = which.of(client).get(&which.id).await?;
     let around = Around::of_definition(client, &saga).await?;
     let lists: Vec<&str> = around.steps.iter().filter(|it| it.each.is_some()).map(|it| it.step.as_str()).collect();
     if !lists.contains(&step) {
@@ -89,7 +86,7 @@ async fn items(client: &Client, which: &Which, step: &str, args: &Show, format: 
         (Some(next), _) => output::say(format!("there are more: --from {next} shows them")),
         (None, Some(each)) if lines.is_empty() => output::say(match &each.items {
             Some(items) => format!("{step} has {} items", items.count),
-            None => format!("{step} has no items: it is {}", each.state_name()),
+            None => format!("{step} has no items: it is {}", each.state.as_str()),
         }),
         (None, _) => {}
     }

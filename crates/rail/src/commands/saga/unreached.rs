@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use ticketrail_client::Client;
-use ticketrail_client::saga::{self, SagaDetails};
+use ticketrail_client::saga::{self, SagaInfo};
 
 use crate::confirm::{Sure, confirm};
 use crate::exit::Failure;
@@ -22,7 +22,7 @@ pub(super) struct Unreached {
 
 impl Unreached {
     /// Adds the steps of a saga, if it is marked.
-    pub(super) async fn add(&mut self, client: &Client, saga: &SagaDetails) -> Result<(), Failure> {
+    pub(super) async fn add(&mut self, client: &Client, saga: &SagaInfo) -> Result<(), Failure> {
         if !saga.marked {
             return Ok(());
         }
@@ -52,7 +52,7 @@ impl Unreached {
             let of = if self.sagas == 1 { "one saga".to_owned() } else { format!("{} sagas", self.sagas) };
             output::say(format!(
                 "warning: in {of}, these steps are not reached, and will not be undone: {steps}. If the lost cluster has done one, \
-                 first record that with `rail saga complete`, step by step. From format 12 on, the items of a list are undone all the \
+                 first record that with `rail saga complete`, step by step. The items of a list are undone all the \
                  same, unless it is in the output of a step that is not done"
             ));
         }

@@ -201,7 +201,7 @@ async fn cursor(client: &Client, topic: &str, queue: &str) -> Result<Cursor, Fai
     if details.kept.is_none() {
         return gone(format!("it has ended, and then the retention of {topic} was removed"));
     }
-    gone(match client.admin().describe_queue(queue).await {
+    gone(match client.admin().queue(queue).await {
         Ok(_) => format!("its queue was unsubscribed from {topic}"),
         Err(error) if error.reason() == Some(&Reason::QueueNotFound) => "its queue was deleted".to_owned(),
         // The caller may not be allowed to view the queue.

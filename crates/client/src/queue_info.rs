@@ -9,7 +9,7 @@ use crate::{DeliveryLimit, KeyStats, Pause, QueueConfig, QueueWorkers, wire};
 /// A queue with its settings and counters, and who works on it.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
-pub struct QueueDetails {
+pub struct QueueInfo {
     /// Its namespace.
     pub namespace: String,
     /// Its name.
@@ -32,25 +32,18 @@ pub struct QueueDetails {
     pub limits: Vec<DeliveryLimit>,
     /// The definition whose sagas its messages start, signal and cancel. Its only worker is then the cluster.
     pub feeds_saga: Option<String>,
-    /// Its workers. `None`: unknown, because they were not asked for, or the leader did not answer in time or runs an older
-    /// version.
+    /// Its workers. `None`: unknown, because they were not asked for, or the leader did not answer in time.
     pub workers: Option<QueueWorkers>,
-    /// A copy of the fields that 0.1.0 had.
-    #[deprecated(note = "use the fields of `QueueDetails`")]
-    #[allow(deprecated, reason = "it is kept for released programs")]
-    pub info: crate::QueueInfo,
 }
 
-impl QueueDetails {
+impl QueueInfo {
     /// Whether it is known to have no worker: see [`QueueWorkers::no_worker`].
     pub fn has_no_worker(&self) -> bool {
         self.workers.as_ref().is_some_and(|workers| workers.no_worker)
     }
 
-    #[expect(deprecated, reason = "it fills `info`")]
     pub(crate) fn from_wire(queue: v1::QueueInfo) -> Self {
         Self {
-            info: crate::QueueInfo::from_wire(&queue),
             namespace: queue.namespace,
             name: queue.name,
             id: queue.id,
@@ -73,7 +66,7 @@ impl QueueDetails {
 }
 
 /// An empty queue without a name, for tests of code that shows queues.
-impl Default for QueueDetails {
+impl Default for QueueInfo {
     fn default() -> Self {
         Self::from_wire(v1::QueueInfo::default())
     }
@@ -82,9 +75,9 @@ impl Default for QueueDetails {
 /// A page of queues with their workers.
 #[derive(Debug, Clone, PartialEq)]
 #[non_exhaustive]
-pub struct QueueDetailsPage {
+pub struct QueuePage {
     /// The queues.
-    pub queues: Vec<QueueDetails>,
+    pub queues: Vec<QueueInfo>,
     /// Where the next page starts, for [`ListQueues::after`](crate::ListQueues::after). `None`: this is the last page.
     pub next: Option<String>,
 }
