@@ -14,7 +14,6 @@ use ticketrail_oidc::{Error, Flow, Tokens};
 
 pub use self::renewal::finish_renewal;
 pub(crate) use self::renewal::token_source;
-use crate::output;
 
 /// A sign-in.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -80,7 +79,8 @@ impl Login {
             folder().ok_or_else(|| io::Error::other("expected HOME or XDG_CONFIG_HOME, but neither is set"))?;
         DirBuilder::new().recursive(true).mode(0o700).create(&folder)?;
         forget(&self.addresses)?;
-        let path = folder.join(format!("{}.json", output::hex(&Sha256::digest(self.addresses.join(","))[..8])));
+        let path = folder
+            .join(format!("{}.json", base16ct::lower::encode_string(&Sha256::digest(self.addresses.join(","))[..8])));
         self.write(&path).map(|()| path)
     }
 

@@ -7,7 +7,6 @@ use clap::ValueEnum;
 use serde::Serialize;
 use ticketrail_client::command_line::is_control;
 
-
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub enum Format {
@@ -168,11 +167,6 @@ pub fn short(duration: Duration) -> String {
         d => Duration::from_millis(u64::try_from(d.as_millis()).unwrap_or(u64::MAX)),
     };
     humantime::format_duration(rounded).to_string()
-}
-
-/// Bytes as text in hexadecimal.
-pub fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The last millisecond of the year 9999, after which RFC 3339 has no time.

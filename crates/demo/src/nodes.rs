@@ -157,7 +157,7 @@ fn make_secret(dir: &Path) -> anyhow::Result<PathBuf> {
     getrandom::fill(&mut bytes).map_err(|error| anyhow::anyhow!("draw a secret for the nodes: {error}"))?;
     let path = dir.join("peer-secret");
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
-    file.write_all(bytes.map(|byte| format!("{byte:02x}")).concat().as_bytes())?;
+    file.write_all(base16ct::lower::encode_string(&bytes).as_bytes())?;
     Ok(path)
 }
 

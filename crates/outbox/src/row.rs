@@ -44,8 +44,7 @@ pub(crate) enum Destination {
 }
 
 impl Destination {
-    /// The destination of a row that an SDK has written, from its column `queue`, such as `@saga order`. No queue has such a name, so
-    /// a relay before 0.3.0 refuses the row and keeps it.
+    /// The destination of a row that an SDK has written, from its column `queue`, such as `@saga order`. No queue has such a name.
     fn of_change(column: &str) -> Option<Self> {
         let (kind, name) = column.strip_prefix('@')?.split_once(' ')?;
         match kind {
@@ -259,15 +258,7 @@ impl Row {
 
 /// A UUID as PostgreSQL writes it.
 fn uuid(bytes: [u8; 16]) -> String {
-    let mut text = String::with_capacity(36);
-    for (number, byte) in bytes.iter().enumerate() {
-        if matches!(number, 4 | 6 | 8 | 10) {
-            text.push('-');
-        }
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
+    [&bytes[..4], &bytes[4..6], &bytes[6..8], &bytes[8..10], &bytes[10..]].map(base16ct::lower::encode_string).join("-")
 }
 
 #[cfg(test)]

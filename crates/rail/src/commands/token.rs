@@ -5,7 +5,7 @@ use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
 use crate::exit::{Exit, Failure};
-use crate::output::{self, Card, Format, hex};
+use crate::output::{self, Card, Format};
 
 /// The length of a token, in bytes. 256 random bits cannot be guessed.
 const BYTES: usize = 32;
@@ -31,8 +31,8 @@ pub(crate) fn run(_: TokenArgs, format: Format) -> Result<Exit, Failure> {
     getrandom::fill(&mut bytes).map_err(|error| {
         Failure::plain(Exit::Failed, format!("expected random bytes from the operating system, but {error}"))
     })?;
-    let token = hex(&bytes);
-    let hash = format!("sha256:{}", hex(&Sha256::digest(&token)));
+    let token = base16ct::lower::encode_string(&bytes);
+    let hash = format!("sha256:{}", base16ct::lower::encode_string(&Sha256::digest(&token)));
     output::card(format, &NewToken { token, hash })?;
     output::say("give the token to one program or user; add its hash to the access file of each server");
     Ok(Exit::Ok)

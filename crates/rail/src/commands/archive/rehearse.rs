@@ -16,6 +16,7 @@ use super::restore::{Waiting, advised, paused};
 use super::standby::open;
 use super::{Place, time, unix_ms};
 use crate::exit::{Exit, Failure};
+use crate::metrics::Page;
 use crate::output::{self, Card, Format, short};
 use crate::{clock, parse};
 
@@ -159,16 +160,14 @@ fn seconds_since(time: SystemTime) -> f64 {
 /// `card` is `None` if nothing was restored.
 fn metrics(card: Option<&RehearsalCard>, begun: SystemTime) -> String {
     let has_passed = card.is_some_and(|card| card.problems.is_empty());
-    let gauges = [
-        ("ticketrail_rehearsal_success", "1 if the last rehearsal has passed.", Some(f64::from(has_passed))),
-        ("ticketrail_rehearsal_timestamp_seconds", "When it ended.", Some(seconds_since(SystemTime::UNIX_EPOCH))),
-        ("ticketrail_rehearsal_duration_seconds", "How long it took.", Some(seconds_since(begun))),
-        ("ticketrail_rehearsal_age_seconds", "How old its state was.", card.map(|card| card.age_seconds)),
-    ];
-    let lines = |(name, help, value): (&str, &str, Option<f64>)| {
-        Some(format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {}\n", value?))
-    };
-    gauges.into_iter().filter_map(lines).collect()
+    let mut page = Page::default();
+    page.gauge("ticketrail_rehearsal_success", "1 if the last rehearsal has passed", u32::from(has_passed));
+    page.gauge("ticketrail_rehearsal_timestamp_seconds", "When it ended", seconds_since(SystemTime::UNIX_EPOCH));
+    page.gauge("ticketrail_rehearsal_duration_seconds", "How long it took", seconds_since(begun));
+    if let Some(card) = card {
+        page.gauge("ticketrail_rehearsal_age_seconds", "How old its state was", card.age_seconds);
+    }
+    page.text()
 }
 
 /// A collector never sees half of a regular file. A link, a pipe or a device is written to, and stays what it is.

@@ -15,7 +15,7 @@ use super::directory::{self, state_dir};
 use super::{BackupCard, Progress};
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
-use crate::output::{self, Format, hex};
+use crate::output::{self, Format};
 use crate::store::Access;
 
 #[derive(Debug, Args)]
@@ -84,7 +84,7 @@ async fn write(dir: &Path, mut backup: Backup) -> Result<Manifest, Failure> {
             next = backup.next().await?;
         }
         file.sync_all()?;
-        saved.sha256 = hex(&hasher.finalize());
+        saved.sha256 = base16ct::lower::encode_string(&hasher.finalize());
     }
     File::open(&state)?.sync_all()?;
     directory::write(&manifest, dir)?;

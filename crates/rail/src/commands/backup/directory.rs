@@ -9,7 +9,6 @@ use ticketrail_archive::Error;
 use ticketrail_archive::manifest::{Manifest, NAME, STATE};
 
 use crate::exit::{Exit, Failure};
-use crate::output::hex;
 
 /// Bytes that are read at one time.
 const READ_BYTES: usize = 1 << 20;
@@ -105,7 +104,7 @@ fn hash_of(path: &Path, progress: &mut impl FnMut(u64)) -> io::Result<(u64, Stri
     loop {
         let read = file.read(&mut buffer)?;
         if read == 0 {
-            return Ok((size, hex(&hasher.finalize())));
+            return Ok((size, base16ct::lower::encode_string(&hasher.finalize())));
         }
         hasher.update(&buffer[..read]);
         size += read as u64;
@@ -125,7 +124,11 @@ mod tests {
         fs::create_dir(state_dir(dir.path())).expect("a directory");
         let file = |name: &str, content: &[u8]| {
             fs::write(state_dir(dir.path()).join(name), content).expect("a file");
-            SavedFile::new(name.to_owned(), content.len() as u64, hex(&Sha256::digest(content)))
+            SavedFile::new(
+                name.to_owned(),
+                content.len() as u64,
+                base16ct::lower::encode_string(&Sha256::digest(content)),
+            )
         };
         let files = vec![file("000007.sst", b"messages"), file("CURRENT", b"MANIFEST-000005\n")];
         let mut manifest = Manifest::default();
