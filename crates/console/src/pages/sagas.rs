@@ -90,7 +90,7 @@ pub(crate) async fn show(look: Look, asked: Asked) -> Result<Page, Problem> {
         call = call.older_than(Duration::from_secs(minutes.saturating_mul(60)));
     }
     let admin = look.client.admin();
-    let (page, definitions) = futures::try_join!(call, admin.saga_counts())?;
+    let (page, definitions) = futures::try_join!(call.into_future(), admin.saga_counts())?;
     let head = html! {
         form.filter action=(look.path("/sagas")) {
             (look.hidden_namespace())

@@ -89,7 +89,9 @@ impl Groups {
 
     /// Reads the sagas of a list.
     async fn of(look: &Look, listed: &[SagaInfo]) -> Result<Self, Error> {
-        let calls = listed.iter().map(|it| saga::of_definition(look, &it.key.definition, it.shadow).get(&it.key.id));
+        let calls = listed
+            .iter()
+            .map(|it| saga::of_definition(look, &it.key.definition, it.shadow).get(&it.key.id).into_future());
         let mut sagas = futures::stream::iter(calls.collect::<Vec<_>>()).buffered(AT_ONCE);
         let (mut groups, mut plans) = (Self::default(), BTreeMap::new());
         while let Some(saga) = sagas.next().await {

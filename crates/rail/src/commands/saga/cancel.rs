@@ -108,8 +108,8 @@ async fn all(
     let found = sagas(client.saga(&definition).list().phase(Phase::Running), usize::MAX).await?.sagas;
     let selected: Vec<_> = found.iter().filter(|saga| selection.has_cause_of(saga)).map(Selected::halted).collect();
     let mut unreached = Unreached::default();
-    let mut details =
-        futures::stream::iter(selected.iter().map(|saga| saga.sagas(client).get(&saga.id))).buffered(AT_ONCE);
+    let mut details = futures::stream::iter(selected.iter().map(|saga| saga.sagas(client).get(&saga.id).into_future()))
+        .buffered(AT_ONCE);
     while let Some(saga) = details.next().await {
         unreached.add(client, &saga?).await?;
     }
