@@ -81,7 +81,7 @@ func goOn(t *testing.T, name, source string, args ...string) string {
 func TestTheExamplesOfTheManual(t *testing.T) {
 	t.Parallel()
 	source := "package manual\n" + strings.Join(examples(t, "docs/how-to/use-from-go.md"), "\n")
-	printed := goOn(t, "manual_test.go", source, "test", "-count=1", "-v")
+	printed := goOn(t, "manual_test.go", source, "test", "-vet=all", "-count=1", "-v")
 	if tests := strings.Count(source, "\nfunc Test"); tests == 0 || strings.Count(printed, "--- PASS") != tests {
 		t.Errorf("expected the manual's tests to pass, but got:\n%s", printed)
 	}

@@ -31,7 +31,7 @@ func values(set attribute.Set, keys ...attribute.Key) string {
 	var found []string
 	for _, key := range keys {
 		if value, ok := set.Value(key); ok {
-			found = append(found, value.Emit())
+			found = append(found, value.String())
 		}
 	}
 	return strings.Join(found, " ")

@@ -1,179 +1,120 @@
-// Api records the public API of the module in the current folder, and compares it with earlier records.
-//
-// The comparison is that of apidiff. Its own records are the compiler's export data, which holds all private types and which
-// only the next few releases of Go can read. So a record here is Go source: the public declarations, with empty bodies.
+// Api prints the public names of the module in the current folder, in a stable order.
 package main
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"go/ast"
 	"go/importer"
-	"go/parser"
 	"go/token"
 	"go/types"
 	"io"
-	"io/fs"
 	"log"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
-
-	"golang.org/x/exp/apidiff"
-)
-
-const (
-	recordFile = "go.txt"
-	// Each package of a record begins with this and its path.
-	packageMark = "// Package: "
 )
 
 func main() {
 	log.SetFlags(0)
-	if len(os.Args) < 3 || os.Args[1] != "check" && (os.Args[1] != "record" || len(os.Args) != 3) {
-		log.Fatal("usage: api record DIR | api check DIR...")
+	text, err := record(".")
+	if err == nil {
+		_, err = fmt.Print(text)
 	}
-	current, err := record(".")
 	if err != nil {
 		log.Fatal(err)
 	}
-	if os.Args[1] == "record" {
-		if err := os.WriteFile(filepath.Join(os.Args[2], recordFile), []byte(current), 0o644); err != nil {
-			log.Fatal(err)
-		}
-		return
-	}
-	broken := false
-	for _, dir := range os.Args[2:] {
-		path := filepath.Join(dir, recordFile)
-		released, err := os.ReadFile(path)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		} else if err != nil {
-			log.Fatal(err)
-		}
-		changes, err := incompatibleChanges(string(released), current)
-		if err != nil {
-			log.Fatalf("expected a baseline in %s, but %v", path, err)
-		}
-		for _, change := range changes {
-			fmt.Printf("%s: %s\n", path, change)
-			broken = true
-		}
-	}
-	if broken {
-		os.Exit(1)
-	}
 }
 
-// record returns the stubs of all packages in a module that other modules can import.
+// record lists all packages of a module that other modules can import.
 func record(dir string) (string, error) {
-	listed, err := goList(dir, "-f", `{{if ne .Name "main"}}{{.ImportPath}}{{end}}`, "./...")
-	if err != nil {
-		return "", err
-	}
-	compiled := compiledPackages(token.NewFileSet(), dir)
-	var stubs []string
-	for _, path := range strings.Fields(listed) {
-		if slices.Contains(strings.Split(path, "/"), "internal") {
-			continue
-		}
-		pkg, err := compiled.Import(path)
-		if err != nil {
-			return "", err
-		}
-		stubs = append(stubs, packageMark+path+"\n"+stubOf(pkg))
-	}
-	return strings.Join(stubs, "\n"), nil
-}
-
-func incompatibleChanges(released, current string) (changes []string, err error) {
-	files := token.NewFileSet()
-	compiled := compiledPackages(files, ".")
-	before, err := load(released, files, compiled)
-	if err != nil {
-		return nil, err
-	}
-	after, err := load(current, files, compiled)
-	if err != nil {
-		return nil, err
-	}
-	for _, change := range apidiff.ModuleChanges(before, after).Changes {
-		if !change.Compatible {
-			changes = append(changes, change.Message)
-		}
-	}
-	slices.Sort(changes)
-	return changes, nil
-}
-
-// A loader type-checks the stubs of one record. They import each other, and take all other packages from the compiler.
-type loader struct {
-	files    *token.FileSet
-	compiled types.Importer
-	stubs    map[string]string
-	loaded   map[string]*types.Package
-}
-
-func load(record string, files *token.FileSet, compiled types.Importer) (*apidiff.Module, error) {
-	l := &loader{files: files, compiled: compiled, stubs: map[string]string{}, loaded: map[string]*types.Package{}}
-	var paths []string
-	for _, section := range strings.Split(record, packageMark)[1:] {
-		path, stub, _ := strings.Cut(section, "\n")
-		paths, l.stubs[path] = append(paths, path), stub
-	}
-	if len(paths) == 0 {
-		return nil, errors.New("it has no package")
-	}
-	module := &apidiff.Module{Path: paths[0]}
-	for _, path := range paths {
-		pkg, err := l.Import(path)
-		if err != nil {
-			return nil, err
-		}
-		module.Packages = append(module.Packages, pkg)
-	}
-	return module, nil
-}
-
-func (l *loader) Import(path string) (*types.Package, error) {
-	stub, recorded := l.stubs[path]
-	if !recorded {
-		return l.compiled.Import(path)
-	}
-	if l.loaded[path] == nil {
-		file, err := parser.ParseFile(l.files, path, stub, 0)
-		if err != nil {
-			return nil, err
-		}
-		config := types.Config{Importer: l, IgnoreFuncBodies: true}
-		if l.loaded[path], err = config.Check(path, l.files, []*ast.File{file}, nil); err != nil {
-			return nil, err
-		}
-	}
-	return l.loaded[path], nil
-}
-
-func compiledPackages(files *token.FileSet, dir string) types.Importer {
-	return importer.ForCompiler(files, "gc", func(path string) (io.ReadCloser, error) {
-		export, err := goList(dir, "-export", "-f", "{{.Export}}", path)
-		if err != nil {
-			return nil, err
-		}
-		return os.Open(strings.TrimSpace(export))
-	})
-}
-
-func goList(dir string, args ...string) (string, error) {
 	var stderr bytes.Buffer
-	command := exec.Command("go", append([]string{"list"}, args...)...)
-	command.Dir, command.Stderr = dir, &stderr
-	stdout, err := command.Output()
+	list := exec.Command("go", "list", "-export", "-f", `{{if ne .Name "main"}}{{.ImportPath}} {{.Export}}{{end}}`, "./...")
+	list.Dir, list.Stderr = dir, &stderr
+	listed, err := list.Output()
 	if err != nil {
 		return "", fmt.Errorf("go list: %w\n%s", err, &stderr)
 	}
-	return string(stdout), nil
+	var sections []string
+	for line := range strings.Lines(string(listed)) {
+		path, export, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if slices.Contains(strings.Split(path, "/"), "internal") {
+			continue
+		}
+		open := func(string) (io.ReadCloser, error) { return os.Open(export) }
+		pkg, err := importer.ForCompiler(token.NewFileSet(), "gc", open).Import(path)
+		if err != nil {
+			return "", err
+		}
+		lines := []string{"package " + path}
+		for _, name := range pkg.Scope().Names() {
+			if token.IsExported(name) {
+				lines = append(lines, printer{pkg}.declare(pkg.Scope().Lookup(name))...)
+			}
+		}
+		sections = append(sections, strings.Join(lines, "\n")+"\n")
+	}
+	return strings.Join(sections, "\n"), nil
+}
+
+// A printer writes types as the source of one package names them.
+type printer struct{ pkg *types.Package }
+
+func (p printer) qualify(other *types.Package) string {
+	if other == p.pkg {
+		return ""
+	}
+	return other.Name()
+}
+
+func (p printer) print(kind types.Type) string { return types.TypeString(kind, p.qualify) }
+
+// declare returns a line for the object, and one for each of its public fields and methods.
+func (p printer) declare(object types.Object) []string {
+	// Every release changes the value of Version.
+	if constant, ok := object.(*types.Const); ok && object.Name() != "Version" {
+		return []string{types.ObjectString(object, p.qualify) + " = " + constant.Val().ExactString()}
+	}
+	named, isNamed := object.Type().(*types.Named)
+	if !isNamed || named.Obj() != object {
+		return []string{types.ObjectString(object, p.qualify)}
+	}
+	underlying, receiver := p.print(named.Underlying()), types.Type(types.NewPointer(named))
+	var members []string
+	switch kind := named.Underlying().(type) {
+	case *types.Struct:
+		underlying, members = "struct", p.fields(object.Name(), kind)
+		if !types.Comparable(named) {
+			underlying += ", not comparable"
+		}
+	case *types.Interface:
+		if receiver = named; kind.IsMethodSet() {
+			underlying = "interface"
+		}
+		if slices.ContainsFunc(slices.Collect(kind.Methods()), func(method *types.Func) bool { return !method.Exported() }) {
+			underlying += ", sealed"
+		}
+	}
+	for selection := range types.NewMethodSet(receiver).Methods() {
+		if method := selection.Obj(); method.Exported() {
+			owner := object.Name()
+			if types.NewMethodSet(named).Lookup(p.pkg, method.Name()) == nil {
+				owner = "*" + owner
+			}
+			members = append(members, "method ("+owner+") "+method.Name()+strings.TrimPrefix(p.print(method.Type()), "func"))
+		}
+	}
+	return append([]string{"type " + p.print(named) + " " + underlying}, members...)
+}
+
+// fields includes those that an embedded private struct promotes.
+func (p printer) fields(owner string, kind *types.Struct) (lines []string) {
+	for field := range kind.Fields() {
+		if field.Exported() {
+			lines = append(lines, "field "+owner+"."+field.Name()+" "+p.print(field.Type()))
+		} else if embedded, ok := field.Type().Underlying().(*types.Struct); ok && field.Embedded() {
+			lines = append(lines, p.fields(owner, embedded)...)
+		}
+	}
+	return lines
 }

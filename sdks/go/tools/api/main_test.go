@@ -3,68 +3,71 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 )
 
-const released = `package shop
+const source = `package shop
+
+import "context"
 
 const Version = "1"
 const Limit = 5
 
-type settings struct{ size int }
+var Default Order
+
+type settings struct{ Size int }
 type Option func(*settings)
-type Inbox interface{ change(*settings) }
-type Box[T any] struct{ Item T }
+type Inbox interface {
+	Close()
+	change(*settings)
+}
+type Box[T any] struct{ Items []T }
 type Order struct {
 	ID   string
 	note string
+	settings
 }
 
-func (Order) change(*settings)         {}
-func (*Order) Cancel(why string) error { return nil }
-func (b Box[T]) Open() T               { return b.Item }
-func Work[T any](body T, _ ...Option)  {}
+func (Order) change(*settings)                  {}
+func (*Order) Cancel(ctx context.Context) error { return nil }
+func (b Box[T]) Open() T                        { return b.Items[0] }
+func Work[T any](body T, _ ...Option)           {}
 `
 
-func recordOf(t *testing.T, source string) string {
-	t.Helper()
+const want = `package example.com/shop
+type Box[T any] struct, not comparable
+field Box.Items []T
+method (Box) Open() T
+var Default Order
+type Inbox interface, sealed
+method (Inbox) Close()
+const Limit untyped int = 5
+type Option func(*settings)
+type Order struct
+field Order.ID string
+field Order.Size int
+method (*Order) Cancel(ctx context.Context) error
+const Version untyped string
+func Work[T any](body T, _ ...Option)
+`
+
+func TestTheRecordHasOnlyWhatOtherModulesCanUse(t *testing.T) {
 	dir := t.TempDir()
-	for name, text := range map[string]string{"go.mod": "module example.com/shop\ngo 1.27\n", "shop.go": source} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+	for name, text := range map[string]string{
+		"go.mod":             "module example.com/shop\ngo 1.27\n",
+		"shop.go":            source,
+		"internal/hidden.go": "package internal\nfunc Hidden() {}\n",
+		"command/main.go":    "package main\nfunc Hidden() {}\nfunc main() {}\n",
+	} {
+		path := filepath.Join(dir, name)
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	recorded, err := record(dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return recorded
-}
-
-func TestWhichChangesBreakTheAPI(t *testing.T) {
-	baseline := recordOf(t, released)
-	for _, c := range []struct{ old, new, want string }{
-		{"func Work", "func work", "Work: removed"},
-		{"why string", "why string, now bool", "Cancel: changed"},
-		{"Work[T any]", "Work[T comparable]", "Work: changed"},
-		{") Cancel", ") cancel", "Cancel: removed"},
-		{"ID   string", "", "Order.ID: removed"},
-		{"ID   string", "ID int", "Order.ID: changed"},
-		{"note string", "note []string", "comparable"},
-		{"(Order) change", "(Order) alter", "no longer implements"},
-		{"Limit = 5", "Limit = 6", "Limit: value changed"},
-		{"ID   string", "ID, Item string", ""},
-		{"const Limit", "func Added() {}\nconst Limit", ""},
-		{"size int", "sizes []int", ""},
-		{`"1"`, `"2"`, ""},
-	} {
-		changes, err := incompatibleChanges(baseline, recordOf(t, strings.Replace(released, c.old, c.new, 1)))
-		if got := strings.Join(changes, "\n"); err != nil || !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
-			t.Errorf("%q to %q: expected %q, but got %q and the error %v", c.old, c.new, c.want, got, err)
-		}
-	}
-	if _, err := incompatibleChanges("", baseline); err == nil {
-		t.Error("expected an error for an empty baseline, but got none")
+	if got, err := record(dir); err != nil || got != want {
+		t.Errorf("expected:\n%s\nbut got the error %v and:\n%s", want, err, got)
 	}
 }
