@@ -44,17 +44,16 @@ var networkCodes = map[syscall.Errno]string{
 
 // causeCode returns PostgreSQL's or the network's code for an ordinary error, or "".
 func causeCode(err error) string {
-	var errno syscall.Errno
-	var lookup *net.DNSError
-	var network net.Error
-	switch {
-	case sqlState(err) != "":
-		return sqlState(err)
-	case errors.As(err, &lookup):
+	if state := sqlState(err); state != "" {
+		return state
+	}
+	if _, ok := errors.AsType[*net.DNSError](err); ok {
 		return "ENOTFOUND"
-	case errors.As(err, &errno) && networkCodes[errno] != "":
+	}
+	if errno, ok := errors.AsType[syscall.Errno](err); ok && networkCodes[errno] != "" {
 		return networkCodes[errno]
-	case errors.As(err, &network) && network.Timeout():
+	}
+	if network, ok := errors.AsType[net.Error](err); ok && network.Timeout() {
 		return "ETIMEDOUT"
 	}
 	return ""

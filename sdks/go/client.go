@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
@@ -30,7 +29,6 @@ type Client struct {
 	routes       *routes
 	lanes        *lanes
 	bodies       bodies
-	format       atomic.Uint32 // of the cluster's log entries, as far as it is known; it never falls
 	hooks        *hooks
 	maxBodyBytes int
 	forTests     bool // its server can skip time
@@ -49,7 +47,6 @@ type clientSettings struct {
 	tls                                                    *tls.Config
 	timeout                                                time.Duration
 	logger                                                 *slog.Logger
-	tokenFunc                                              func() (string, error)
 	tokenProvider                                          func(TokenRequest) (string, error)
 	codec                                                  Codec
 	followHints                                            *bool
@@ -74,16 +71,11 @@ func WithToken(token string) ClientOption { return func(s *clientSettings) { s.t
 // WithTokenFile reads the access token from a file, and again while the client runs, so that it can be rotated.
 func WithTokenFile(path string) ClientOption { return func(s *clientSettings) { s.tokenFile = path } }
 
-// WithTokenFunc gets the access token from a function: at most once a second, and when the server has refused it, so it
+// WithTokenProvider gets the access token from a function: at most once a second, and when the server has refused it, so it
 // should cache. After the first time it runs in a goroutine of its own, and the last token serves while it hangs or fails.
-func WithTokenFunc(token func() (string, error)) ClientOption {
-	return func(s *clientSettings) { s.tokenFunc, s.tokenProvider = token, nil }
-}
-
-// WithTokenProvider is like [WithTokenFunc], for a function that caches the tokens of an identity provider. It is told when its
-// token was refused. If it returns that token again, the refusal stands at once.
+// It is told when its token was refused. If it returns that token again, the refusal stands at once.
 func WithTokenProvider(token func(TokenRequest) (string, error)) ClientOption {
-	return func(s *clientSettings) { s.tokenFunc, s.tokenProvider = nil, token }
+	return func(s *clientSettings) { s.tokenProvider = token }
 }
 
 // WithCodec replaces JSON for all bodies, inputs and outputs but bytes.

@@ -105,9 +105,9 @@ func TestADeadLetterIsNoResult(t *testing.T) {
 	})
 	sent, err := client.Send(ctx, "quotes", ticketrail.Message{DedupID: "q-1", MaxAttempts: ticketrail.UnlimitedAttempts})
 	check(t, err)
-	var dead *ticketrail.DeadLetterError
 	want := ticketrail.DeadLetterError{ID: sent.ID, Reason: "rejected", Code: "NO_ROUTE", Text: "too far"}
-	if _, err := client.WaitResult(ctx, ticketrail.ByDedupID("quotes", "q-1")); !errors.As(err, &dead) || *dead != want {
+	_, err = client.WaitResult(ctx, ticketrail.ByDedupID("quotes", "q-1"))
+	if dead, ok := errors.AsType[*ticketrail.DeadLetterError](err); !ok || *dead != want {
 		t.Errorf("expected %+v, but got %v", want, err)
 	}
 }

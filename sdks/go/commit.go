@@ -80,11 +80,6 @@ func (c *Client) Commit(ctx context.Context, commit Commit) (Committed, error) {
 }
 
 func (c *Client) commit(ctx context.Context, in *wire.CommitRequest) (*wire.CommitResponse, error) {
-	for _, part := range in.Saga {
-		if err := c.checkFormat(ctx, part.GetStart()); err != nil {
-			return nil, err
-		}
-	}
 	in.RequestId = newRequestID()
 	out := &wire.CommitResponse{}
 	return out, c.do(ctx, &request{method: wire.MethodCommit, in: in, out: out, id: in.RequestId})

@@ -115,7 +115,7 @@ func (c *contract) check() error {
 
 // doubtIfPruned takes a missing record for a call that did not end, if the saga is so old that its record may have been pruned.
 func (c *contract) doubtIfPruned(r *record, now time.Time) {
-	if started := c.job.saga.GetStartedAt(); r.state == stateNew && started != nil && now.Sub(started.AsTime()) > longestKept {
+	if r.state == stateNew && now.Sub(c.job.saga.StartedAt.AsTime()) > longestKept {
 		*r = record{state: stateBegun, repeated: true, changedAt: now}
 	}
 }

@@ -25,7 +25,7 @@ const (
 	probeTimeout       = 2 * time.Second
 )
 
-// A hint is what a reply says about the leader. Either part may be empty: servers up to 0.2.0 give no cluster id.
+// A hint is what a reply says about the leader. One that lacks a part is ignored.
 type hint struct{ address, cluster string }
 
 // A trust says whether a node may get requests.
@@ -73,7 +73,7 @@ func (n *node) invoke(ctx context.Context, method string, in, out proto.Message,
 // follow sends the next requests to the leader that from has named, and reports whether that is a change. If the address
 // needs a probe, follow starts it and reports false.
 func (r *routes) follow(from *node, leader hint) bool {
-	if !r.followHints || leader.address == "" || r.current == nil {
+	if !r.followHints || leader.address == "" || leader.cluster == "" || r.current == nil {
 		return false
 	}
 	if from.trust != trustConfigured && (from.trust != trustVerified || leader.cluster != from.cluster) {
@@ -81,7 +81,7 @@ func (r *routes) follow(from *node, leader hint) bool {
 	}
 	// After a restore, the configured addresses lead to a cluster with a new id. The old cluster may still be running.
 	for _, n := range r.nodes {
-		if leader.cluster != "" && n.cluster != leader.cluster {
+		if n.cluster != leader.cluster {
 			n.drop()
 		}
 	}
@@ -93,7 +93,7 @@ func (r *routes) follow(from *node, leader hint) bool {
 		changed := r.current != known
 		r.current = known
 		return changed
-	case leader.cluster != "":
+	default:
 		r.startProbe(leader, known)
 	}
 	return false

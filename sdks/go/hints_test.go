@@ -23,7 +23,7 @@ type fakeNode struct {
 	name, address string
 
 	mu       sync.Mutex
-	cluster  string // empty: a server of 0.2.0
+	cluster  string // empty: its replies have no id
 	leader   string // empty: it leads
 	delay    time.Duration
 	conns    []net.Conn
@@ -200,15 +200,13 @@ func TestAnotherClusterGetsOnlyAProbe(t *testing.T) {
 	}
 }
 
-func TestAHintWithoutAnIDLeadsOnlyToConfiguredAddresses(t *testing.T) {
+func TestAHintWithoutAnIDIsIgnored(t *testing.T) {
 	t.Parallel()
-	leader := startFake(t, "leader", "", "")
+	leader := startFake(t, "leader", "aa", "")
 	follower := startFake(t, "follower", "", leader.address)
 	newSender(t, WithAddresses(follower.address)).staysAt(follower)
-	same(t, "requests at an unknown address", len(leader.got()), 0)
-	s := newSender(t, WithAddresses(follower.address, leader.address))
-	same(t, "answers", []string{s.send(), s.send()}, []string{"follower", "leader"})
-	same(t, "requests at a configured one", leader.got(), []string{"Enqueue Bearer t"})
+	newSender(t, WithAddresses(follower.address, leader.address)).staysAt(follower)
+	same(t, "requests at the hinted address", len(leader.got()), 0)
 }
 
 func TestAProbeHoldsForOneConnection(t *testing.T) {
@@ -274,8 +272,8 @@ func TestASilentNodeIsLeftForAFollowerIfTheHintLeadsElsewhere(t *testing.T) {
 
 func TestASlowLeaderUnderAnotherAddressGetsTimeToAnswer(t *testing.T) {
 	t.Parallel()
-	leader := startFake(t, "leader", "", "")
-	follower := startFake(t, "follower", "", startFake(t, "unknown", "", "").address)
+	leader := startFake(t, "leader", "aa", "")
+	follower := startFake(t, "follower", "aa", startFake(t, "unknown", "bb", "").address)
 	for _, n := range []*fakeNode{leader, follower} {
 		n.change(func() { n.delay = 2 * patience })
 	}

@@ -63,12 +63,11 @@ func (w *worker) newJob(delivery *wire.Delivery, leasedAt time.Time) *job {
 		worker: w, id: delivery.Message.GetId(), task: newTask(delivery), body: delivery.Message.GetBody(),
 		sagaID: delivery.Saga.GetSaga().GetId(), traceParent: delivery.Message.GetHeaders()[traceParent],
 		token: delivery.LeaseToken, keepsSlot: delivery.Limited || delivery.Saga != nil,
+		counted: delivery.GetLeaseCounted(), holdsKey: delivery.HoldsKey,
 		hasDependency: delivery.Limited && !delivery.OwnLimitsOnly,
 		queue:         delivery.Message.GetQueue(), progress: &progress{bodies: w.client.bodies},
 		firstEnqueuedAt: cmp.Or(delivery.FirstEnqueuedAt, delivery.Message.GetEnqueuedAt()).AsTime(),
 	}
-	// A server before 0.4.0 does not say which leases count.
-	j.counted, j.holdsKey = *cmp.Or(delivery.LeaseCounted, &delivery.Limited), delivery.HoldsKey
 	j.task.progress = j.progress
 	j.ctx, j.cancel = context.WithCancelCause(w.handling)
 	j.renew(leasedAt, delivery.LeaseRemaining.AsDuration())
@@ -203,8 +202,8 @@ func (j *job) decide(verdict *wire.Settlement, commit *wire.CommitRequest) bool 
 	case !isFirst:
 	case commit != nil:
 		go w.settleWithCommit(j, commit)
-	case plainer(verdict) != nil:
-		// Its refusal would be that of a whole batch.
+	case verdict.GetUnavailable().GetDependency() != "":
+		// The name may be too long, for which the server would refuse a whole batch.
 		go w.settleAlone(j, verdict)
 	default:
 		select {

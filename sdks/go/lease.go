@@ -42,19 +42,19 @@ func (j *job) renew(from time.Time, remaining time.Duration) {
 	}
 }
 
-// refusedBySaga gives the handler the rest of the lease, at most a minute. A counted lease is then extended as overdue, unless the
-// server is too old for that and has refused such an extension too.
-func (j *job) refusedBySaga(wasOverdue bool) {
-	if j.final || !wasOverdue && !j.withdrawnAt.IsZero() {
+// refusedBySaga gives the handler the rest of the lease, at most a minute. A counted lease is then extended as overdue, which a
+// saga does not refuse.
+func (j *job) refusedBySaga() {
+	if j.final || !j.withdrawnAt.IsZero() {
 		return // another answer has overtaken this one
 	}
 	if time.Until(j.ends) > lastMinute {
 		j.ends = time.Now().Add(lastMinute)
 	}
-	if j.counted && !wasOverdue {
+	if j.counted {
 		j.overdue, j.withdrawnAt = true, j.ends
 	} else {
-		j.final, j.withdrawnAt = true, time.Time{}
+		j.final = true
 	}
 }
 
@@ -162,7 +162,7 @@ func (w *worker) extend(jobs []extension) {
 					j.end()
 				}
 			case reason == "SAGA_CANCELLING" || reason == "STEP_OVERDUE":
-				j.refusedBySaga(j.asOverdue)
+				j.refusedBySaga()
 			default:
 				j.extendAt = time.Now().Add(min(j.interval, backoffCap))
 			}

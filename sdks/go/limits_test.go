@@ -80,7 +80,8 @@ func TestTheOutboxRefusesWhatTheServerRefuses(t *testing.T) {
 			case ticketrail.Signal:
 				direct, written = client.SignalSaga(ctx, value), outbox.SignalSaga(ctx, value)
 			case ticketrail.Cancel:
-				direct, written = client.CancelSaga(ctx, value), outbox.CancelSaga(ctx, value)
+				_, direct = client.CancelSaga(ctx, value)
+				written = outbox.CancelSaga(ctx, value)
 			}
 			if i == 0 && (written != nil || ticketrail.Reason(direct) == "INVALID") {
 				t.Errorf("%s: expected both to take the first value, but got %v and %v", what, written, direct)

@@ -1,6 +1,6 @@
 package ticketrail
 
-// These tests use a mock node, for answers that a real one gives only when it is old, overloaded or broken.
+// These tests use a mock node, for answers that a real one gives only when it is overloaded or broken.
 
 import (
 	"context"
@@ -181,30 +181,33 @@ func TestASilentNodeIsLeftWhenAnotherOneLeads(t *testing.T) {
 	same(t, "the answer, and the timeout of the first attempt", []any{sent.ID, err, <-left}, []any{"leader", nil, nil})
 }
 
-func TestAnOldServer(t *testing.T) {
+func TestAWaitReadsAgainUntilItsContextEnds(t *testing.T) {
 	t.Parallel()
-	var reads, starts atomic.Int32
+	ctx, cancel := context.WithCancel(t.Context())
+	var reads atomic.Int32
 	client := clientOf(t, mockNode(t, methods{
-		wire.MethodGetCluster: always(&wire.GetClusterResponse{}),
-		wire.MethodGetSaga: func(stream grpc.ServerStream) error {
-			reads.Add(1)
-			return stream.SendMsg(&wire.GetSagaResponse{Saga: &wire.Saga{Phase: wire.SagaPhase_SAGA_PHASE_RUNNING}})
-		},
-		wire.MethodStartSaga: func(stream grpc.ServerStream) error {
-			starts.Add(1)
-			return stream.SendMsg(&wire.StartSagaResponse{})
-		},
+		wire.MethodGetSaga: answer(func(held context.Context, in *wire.GetSagaRequest) (proto.Message, error) {
+			if reads.Add(1) == 3 {
+				cancel()
+				sleep(held, in.Wait.AsDuration())
+			}
+			return &wire.GetSagaResponse{Saga: &wire.Saga{Phase: wire.SagaPhase_SAGA_PHASE_RUNNING}}, nil
+		}),
 	}))
-	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	_, err := client.WaitSaga(ctx, "order", "1")
+	same(t, "ended by its context, and the reads", []any{errors.Is(err, context.Canceled), reads.Load()}, []any{true, int32(3)})
+}
+
+func TestAWaitWithoutTimeForARetryEndsAtItsDeadline(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if _, err := client.WaitSaga(ctx, "order", "1"); !errors.Is(err, context.DeadlineExceeded) || reads.Load() > 6 {
-		t.Errorf("expected a timeout after a few reads, but got %v after %d", err, reads.Load())
-	}
-	_, withPriority := client.StartSaga(t.Context(), Start{Priority: Priority(0)})
-	_, inCommit := client.Commit(t.Context(), Commit{Start: []Start{{Headers: map[string]string{"tenant": "a"}}}})
-	_, withTrace := client.StartSaga(t.Context(), Start{Headers: map[string]string{traceParent: "00"}})
-	same(t, "starts", []any{Reason(withPriority), Reason(inCommit), withTrace, starts.Load()},
-		[]any{"UPGRADING", "UPGRADING", nil, int32(1)})
+	reads := 0
+	err := poll(ctx, "an end", func(time.Duration) (bool, error) {
+		reads++
+		return false, &Error{Kind: ErrUnavailable, cause: context.DeadlineExceeded}
+	})
+	same(t, "timed out, and read again", []bool{errors.Is(err, context.DeadlineExceeded), reads > 1}, []bool{true, false})
 }
 
 // deliver answers the first receive with a message for each body, which is also its lease token.
@@ -233,15 +236,13 @@ func TestRefusedVerdictsDoNotSinkOthers(t *testing.T) {
 	var settled []string
 	limited := false
 	client := clientOf(t, mockNode(t, methods{
-		wire.MethodReceive: deliver("bad", "limited", "declined", "good"),
+		wire.MethodReceive: deliver("bad", "limited", "declined", "misnamed", "good"),
 		wire.MethodSettle: answer(func(_ context.Context, in *wire.SettleRequest) (proto.Message, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			for _, s := range in.Settlements {
-				if string(s.LeaseToken) == "bad" {
+				if string(s.LeaseToken) == "bad" || s.GetUnavailable().GetDependency() != "" {
 					return nil, refusal(codes.InvalidArgument, "INVALID")
-				} else if s.GetReject().GetNoEffect() {
-					return nil, refusal(codes.Unavailable, "UPGRADING")
 				}
 			}
 			out := &wire.SettleResponse{}
@@ -254,7 +255,7 @@ func TestRefusedVerdictsDoNotSinkOthers(t *testing.T) {
 				} else {
 					settled = append(settled, fmt.Sprintf("%s %s", s.LeaseToken, s.GetReject().GetCode()))
 				}
-				if len(settled) == 3 {
+				if len(settled) == 4 {
 					stop()
 				}
 				out.Results = append(out.Results, result)
@@ -265,13 +266,15 @@ func TestRefusedVerdictsDoNotSinkOthers(t *testing.T) {
 	err := Work(ctx, client, "orders", func(_ context.Context, body string, _ *Task) (any, error) {
 		if body == "declined" {
 			return nil, NoEffect("DECLINED", nil)
+		} else if body == "misnamed" {
+			return nil, Unavailable(errors.New("503")).Dependency(strings.Repeat("n", 201))
 		}
 		return nil, nil
 	})
 	mu.Lock()
 	defer mu.Unlock()
 	slices.Sort(settled)
-	same(t, "verdicts", []any{settled, err}, []any{[]string{"declined DECLINED", "good ", "limited "}, nil})
+	same(t, "verdicts", []any{settled, err}, []any{[]string{"declined DECLINED", "good ", "limited ", "misnamed "}, nil})
 }
 
 func TestAWorkerStopsAlthoughNothingElseDoes(t *testing.T) {

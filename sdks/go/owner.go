@@ -15,7 +15,7 @@ const maxSkew = time.Hour
 
 // An owner has its times in milliseconds since the Unix epoch.
 type owner struct {
-	first    int64  // the start of the saga that has the plain keys; 0: one that an SDK before 0.4.0 has served
+	first    int64  // the start of the saga that has the plain keys; 0: one whose records have no owner row
 	latest   int64  // the start of the newest saga with this id
 	created  int64  // on the inbox's clock
 	checksum uint32 // of the newest saga's input
@@ -62,9 +62,6 @@ func (c *contract) enter(inbox Inbox, plainIsTaken bool) (o owner, origin int64,
 func (c *contract) changeOwn(inbox Inbox, apply func(*record, time.Time)) (record, error) {
 	saga := c.job.saga
 	c.key, c.undoKey = sagaKey(saga, "do"), sagaKey(saga, "undo")
-	if saga.GetStartedAt() == nil {
-		return c.change(inbox, apply)
-	}
 	since := saga.StartedAt
 	if saga.RepeatsSince != nil {
 		since = saga.RepeatsSince
@@ -79,7 +76,7 @@ func (c *contract) changeOwn(inbox Inbox, apply func(*record, time.Time)) (recor
 			return c.change(inbox, apply)
 		}
 		// A record that is older than its owner row, and than the saga itself, is that of an earlier saga.
-		// One that has failed is as good as none, and older workers must find this saga's record there.
+		// One that has failed is as good as none.
 		earliest := min(o.created, since.AsTime().Add(-maxSkew).UnixMilli())
 		changed, err := c.change(inbox, func(r *record, now time.Time) {
 			if isTaken = r.state != stateNew && r.state != stateFailed && r.changedAt.UnixMilli() < earliest; !isTaken {

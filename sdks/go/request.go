@@ -290,21 +290,19 @@ func (c *Client) renewToken(ctx context.Context, r *request, refusal *Error, tok
 
 // poll repeats a long poll until it reports its end, or fails. If ctx ends first, the error matches that of ctx.
 func poll(ctx context.Context, expected string, ask func(wait time.Duration) (ended bool, _ error)) error {
-	// An old server answers at once. The pauses keep those reads apart.
-	for pause := 50 * time.Millisecond; ; pause = min(pause*3/2, time.Second) {
-		asked := time.Now()
+	for ctx.Err() == nil {
 		// Proxies cut calls that are silent for a minute.
-		ended, err := ask(30 * time.Second)
-		if err == nil && ended {
+		switch ended, err := ask(30 * time.Second); {
+		case err == nil && ended:
 			return nil
-		}
-		if err != nil && ctx.Err() == nil && !errors.Is(err, context.DeadlineExceeded) {
+		case errors.Is(err, context.DeadlineExceeded):
+			// The deadline leaves no time for another attempt.
+			<-ctx.Done()
+		case err != nil && ctx.Err() == nil:
 			return err
 		}
-		if sleep(ctx, pause-time.Since(asked)); ctx.Err() != nil {
-			return invalid("expected %s, but the wait ended first: %w", expected, ctx.Err())
-		}
 	}
+	return invalid("expected %s, but the wait ended first: %w", expected, ctx.Err())
 }
 
 // sleep waits until the time is over or ctx ends.

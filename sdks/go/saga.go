@@ -3,7 +3,6 @@ package ticketrail
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -114,9 +113,6 @@ func (c *Client) StartSaga(ctx context.Context, start Start) (Started, error) {
 			return err
 		}
 		in.Headers = added.under(in.Headers)
-		if err := c.checkFormat(ctx, in); err != nil {
-			return err
-		}
 		alone := func(t *retries) (*wire.SagaPartResult, error) {
 			in.RequestId = newRequestID()
 			out := &wire.StartSagaResponse{}
@@ -148,14 +144,8 @@ func (c *Client) SignalSaga(ctx context.Context, signal Signal) error {
 }
 
 // CancelSaga cancels a saga. Once its pivot has begun, that is refused with TOO_LATE. After a restore, a marked saga becomes stuck
-// instead of being undone; [Client.CancelSagaWithResult] tells the two apart.
-func (c *Client) CancelSaga(ctx context.Context, cancel Cancel) error {
-	_, err := c.CancelSagaWithResult(ctx, cancel)
-	return err
-}
-
-// CancelSagaWithResult is like [Client.CancelSaga], and returns the saga's phase after the cancel.
-func (c *Client) CancelSagaWithResult(ctx context.Context, cancel Cancel) (Cancelled, error) {
+// instead of being undone; the phase in the result tells the two apart.
+func (c *Client) CancelSaga(ctx context.Context, cancel Cancel) (Cancelled, error) {
 	out := &wire.CancelSagaResponse{}
 	err := c.hooks.aroundSend(ctx, direct(OperationCancel, cancel.Definition, 1), func(ctx context.Context, _ headers) error {
 		in := cancel.toWire(c.namespace)
@@ -209,37 +199,6 @@ func (c *Client) getSaga(ctx context.Context, definition, id string, outputs boo
 		}
 	}
 	return saga, nil
-}
-
-// checkFormat refuses a start whose headers or priority an older node would drop without an error.
-func (c *Client) checkFormat(ctx context.Context, start *wire.StartSagaRequest) error {
-	const needed = 10
-	needs := start != nil && start.Priority != nil
-	for name := range start.GetHeaders() {
-		needs = needs || name != traceParent && name != traceState
-	}
-	if !needs || c.format.Load() >= needed {
-		return nil
-	}
-	cluster := &wire.GetClusterResponse{}
-	ask := &request{method: wire.MethodGetCluster, in: &wire.GetClusterRequest{}, out: cluster}
-	err := c.do(ctx, ask)
-	if err == nil && cluster.EntryFormat < needed {
-		// A node reports the format that it has applied, so it may be behind. After a linearizable read, it is not.
-		if _, err = c.GetSaga(ctx, start.Saga.GetDefinition(), start.Saga.GetId()); err == nil || errors.Is(err, ErrRefused) {
-			err = c.do(ctx, ask)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	if cluster.EntryFormat < needed {
-		return &Error{Kind: ErrRefused, Reason: "UPGRADING", final: true, Text: fmt.Sprintf(
-			"expected format %d, which a start with headers or a priority needs, but the cluster's is older; "+
-				"upgrade all nodes, then run `rail cluster finalize-upgrade`", needed)}
-	}
-	c.format.Store(cluster.EntryFormat)
-	return nil
 }
 
 func (s *Start) toWire(ctx context.Context, namespace string, b bodies) (*wire.StartSagaRequest, error) {

@@ -65,8 +65,8 @@ func TestAnEventReachesItsHandler(t *testing.T) {
 	if got := fmt.Sprint(committed.Published, again); got != "[{1 false}] {1 true}" {
 		t.Errorf("expected one copy and then a duplicate, but got %s", got)
 	}
-	var refusal *ticketrail.Error
-	if _, err := client.Publish(ctx, "nowhere", event); !errors.As(err, &refusal) || refusal.Metadata["topic"] != "nowhere" {
+	_, err = client.Publish(ctx, "nowhere", event)
+	if refusal, ok := errors.AsType[*ticketrail.Error](err); !ok || refusal.Metadata["topic"] != "nowhere" {
 		t.Errorf("expected a refusal that names the topic, but got %v", err)
 	}
 

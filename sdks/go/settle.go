@@ -94,7 +94,7 @@ func (w *worker) settleBatch(jobs []*job) {
 	}
 }
 
-// settleAlone sends a verdict in a request of its own. If that is refused, it sends a plainer one.
+// settleAlone sends a verdict in a request of its own. If the name of its dependency is refused, it sends it without one.
 func (w *worker) settleAlone(j *job, verdict *wire.Settlement) {
 	j.fillIn(verdict)
 	for {
@@ -102,10 +102,9 @@ func (w *worker) settleAlone(j *job, verdict *wire.Settlement) {
 		if err == nil && results[0].GetError() != nil {
 			err = fromItem(results[0].GetError())
 		}
-		reason := Reason(err)
-		if plain := plainer(verdict); plain != nil && (reason == "UPGRADING" || reason == "INVALID") {
-			verdict = plain
-			j.fillIn(verdict)
+		if held := verdict.GetUnavailable(); held.GetDependency() != "" && Reason(err) == "INVALID" {
+			verdict = proto.CloneOf(verdict)
+			verdict.GetUnavailable().Dependency = ""
 		} else if w.worthRetrying(j, err) {
 			w.cannotSettle(j, err)
 			sleep(w.alive, keepEvery)
@@ -128,7 +127,7 @@ func (w *worker) settleWithCommit(j *job, commit *wire.CommitRequest) {
 	w.mu.Unlock()
 	for {
 		_, err := w.client.commit(ctx, commit)
-		var refusal *Error
+		refusal, wasSent := errors.AsType[*Error](err)
 		switch {
 		case err != nil && ctx.Err() != nil:
 			w.settleAlone(j, release())
@@ -138,7 +137,7 @@ func (w *worker) settleWithCommit(j *job, commit *wire.CommitRequest) {
 			continue
 		case err == nil, Reason(err) == "LEASE_LOST", isTransient(err) && !errors.Is(err, ErrRefused):
 			w.finish(j, err)
-		case !errors.As(err, &refusal):
+		case !wasSent:
 			// The request cannot be encoded.
 			w.failCommit(j, afterWork("COMMIT", err, j.sagaID != ""))
 		case refusal.Reason == "INVALID":

@@ -20,11 +20,12 @@ func stackTraceOf(err error) string {
 		return cut(cut(panicked.Error(), maxTextBytes)+"\n"+stack, maxStackTraceBytes)
 	}
 	// Neither fmt.Errorf nor a TaskError passes %+v on to its cause.
-	var formatted interface {
+	type formatter interface {
 		error
 		fmt.Formatter
 	}
-	if !errors.As(err, &formatted) {
+	formatted, ok := errors.AsType[formatter](err)
+	if !ok {
 		return ""
 	}
 	verbose := fmt.Sprintf("%+v", formatted)

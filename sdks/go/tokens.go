@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// How long the nodes may take to learn of a new token.
+	// How long the nodes may take to learn of a new token from a file.
 	newTokenGrace = 10 * time.Second
 	// How long the previous token is used after a node could not check the latest.
 	fallbackTime = 5 * time.Second
@@ -33,12 +33,12 @@ type bearer struct {
 	since time.Time // when it replaced another
 }
 
-// tokens decides which token an attempt carries, and what follows from its refusal. A function may wait for a provider, so it
+// tokens decides which token an attempt carries, and what follows from its refusal. A provider may be slow, so it
 // runs in a goroutine of its own, and the last token serves meanwhile.
 type tokens struct {
-	source                            func(TokenRequest) (string, error)
-	isFunction, isProvider, canChange bool
-	logger                            *slog.Logger
+	source                func(TokenRequest) (string, error)
+	isProvider, canChange bool
+	logger                *slog.Logger
 
 	mu                             sync.Mutex
 	latest, accepted               *bearer
@@ -50,14 +50,11 @@ type tokens struct {
 }
 
 func (s *clientSettings) readToken() (*tokens, error) {
-	read := s.tokenFunc
+	var read func() (string, error)
 	t := &tokens{source: func(TokenRequest) (string, error) { return read() }, logger: s.logger}
 	switch path := cmp.Or(s.tokenFile, s.getenv("TICKETRAIL_TOKEN_FILE")); {
 	case s.tokenProvider != nil:
-		t.source, t.isProvider = s.tokenProvider, true
-		fallthrough
-	case s.tokenFunc != nil:
-		t.isFunction, t.canChange = true, true
+		t.source, t.isProvider, t.canChange = s.tokenProvider, true, true
 	case s.token == "" && path != "":
 		info, err := os.Stat(path)
 		read, t.canChange = fileSource("a token", path), err == nil && info.Mode().IsRegular()
@@ -163,7 +160,7 @@ func (t *tokens) force(refused *bearer, isDenied bool) <-chan struct{} {
 		return nil
 	}
 	var delay time.Duration
-	if t.isFunction {
+	if t.isProvider {
 		delay = max(0, time.Until(t.forcedAt.Add(credentialMaxAge)))
 	}
 	// A missing permission is seldom the token's fault, so it waits for no turn.
@@ -177,7 +174,7 @@ func (t *tokens) force(refused *bearer, isDenied bool) <-chan struct{} {
 // renew needs the lock.
 func (t *tokens) renew(delay time.Duration) {
 	t.readAt = time.Now().Add(delay)
-	if t.isFunction {
+	if t.isProvider {
 		t.renewal = make(chan struct{})
 		time.AfterFunc(delay, t.callFunction)
 	} else {
@@ -240,7 +237,7 @@ func (a *admission) onAccepted(log *slog.Logger) {
 
 func (a *admission) outlasts(log *slog.Logger, refusal *Error, token *bearer, isLatest bool) bool {
 	if refusal.Reason == "PERMISSION_DENIED" {
-		// That also ends a long poll whose token has expired meanwhile. A repeat tells the two apart.
+		// That also ends a long poll whose token was revoked meanwhile. A repeat tells the two apart.
 		isFirst := token != a.denied
 		a.admitted, a.denied = true, token
 		return isFirst

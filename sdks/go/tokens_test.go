@@ -22,7 +22,7 @@ type tokenScene struct {
 	workerNode
 	token   atomic.Value // "hang" and "panic" are orders
 	reasons sync.Map     // by token
-	denies  atomic.Bool  // the next refused receive, as a node of 0.3.0 does when a token expires
+	denies  atomic.Bool  // the next refused receive, as a node does when its token is revoked
 }
 
 func newTokenScene(t *testing.T, options ...ClientOption) *tokenScene {
@@ -41,14 +41,14 @@ func newTokenScene(t *testing.T, options ...ClientOption) *tokenScene {
 		}),
 	})
 	var err error
-	s.client, err = NewClient(append([]ClientOption{WithoutEnvironment(), WithAddresses(address), WithTokenFunc(s.fetch),
+	s.client, err = NewClient(append([]ClientOption{WithoutEnvironment(), WithAddresses(address), WithTokenProvider(s.fetch),
 		WithLogger(slog.New(slog.NewTextHandler(s, nil)))}, options...)...)
 	same(t, "the client's error", err, nil)
 	t.Cleanup(func() { s.client.Close() })
 	return s
 }
 
-func (s *tokenScene) fetch() (string, error) {
+func (s *tokenScene) fetch(TokenRequest) (string, error) {
 	token := s.token.Load().(string)
 	fmt.Fprintln(s, "asked for", token)
 	switch token {
@@ -92,7 +92,7 @@ func (s *tokenScene) sendUntil(text string) {
 	}
 }
 
-func TestATokenFuncThatPanicsOrHangsHoldsUpNoCall(t *testing.T) {
+func TestAProviderThatPanicsOrHangsHoldsUpNoCall(t *testing.T) {
 	s := newTokenScene(t)
 	s.token.Store("panic")
 	s.sendUntil("no provider")

@@ -273,8 +273,11 @@ func escapeKey(key string) string {
 
 // sqlState returns PostgreSQL's code for an error of pgx or lib/pq, and otherwise "".
 func sqlState(err error) string {
-	var coded interface{ SQLState() string }
-	if errors.As(err, &coded) {
+	type sqlError interface {
+		error
+		SQLState() string
+	}
+	if coded, ok := errors.AsType[sqlError](err); ok {
 		return coded.SQLState()
 	}
 	return ""

@@ -88,8 +88,8 @@ func roundTrips[T any](value any, want string) func(*testing.T, *ticketrailtest.
 		seen := make(chan string, 8)
 		client := server.Client(ticketrail.WithLogger(slog.New(slog.DiscardHandler)),
 			ticketrail.WithHandlerHook(func(ctx context.Context, _ *ticketrail.Task, next func(context.Context) error) error {
-				var failed *ticketrail.TaskError
-				if err := next(ctx); !errors.As(err, &failed) || failed.Code() != "DECODE" {
+				err := next(ctx)
+				if failed, ok := errors.AsType[*ticketrail.TaskError](err); !ok || failed.Code() != "DECODE" {
 					return err
 				}
 				seen <- "DECODE"
@@ -184,8 +184,8 @@ func TestWhatJSONCannotKeepIsRefused(t *testing.T) {
 
 		_, err = client.StartSaga(ctx, ticketrail.Start{Definition: "output", ID: name, Input: name})
 		check(t, err)
-		var failed *ticketrail.TaskError
-		if err := next(ctx, t, steps); !errors.As(err, &failed) || failed.Code() != "OUTPUT" {
+		err = next(ctx, t, steps)
+		if failed, ok := errors.AsType[*ticketrail.TaskError](err); !ok || failed.Code() != "OUTPUT" {
 			t.Errorf("expected OUTPUT for %s as a step's output, but got %v", name, err)
 		}
 	}
@@ -194,8 +194,8 @@ func TestWhatJSONCannotKeepIsRefused(t *testing.T) {
 	background(t, func(ctx context.Context) error { return ticketrail.Work(ctx, client, "result", notANumber) })
 	sent, err := client.Send(ctx, "result", ticketrail.Message{})
 	check(t, err)
-	var dead *ticketrail.DeadLetterError
-	if _, err := client.WaitResult(ctx, ticketrail.ByID(sent.ID)); !errors.As(err, &dead) || !strings.Contains(err.Error(), "OUTPUT") {
+	_, err = client.WaitResult(ctx, ticketrail.ByID(sent.ID))
+	if _, ok := errors.AsType[*ticketrail.DeadLetterError](err); !ok || !strings.Contains(err.Error(), "OUTPUT") {
 		t.Errorf("expected a dead letter with OUTPUT for NaN as a result, but got %v", err)
 	}
 }

@@ -254,17 +254,3 @@ func (f failure) settlement() *wire.Settlement {
 		return &wire.Settlement{Verdict: &wire.Settlement_Retry{Retry: retry}}
 	}
 }
-
-// plainer returns a verdict without the parts that a cluster may refuse, such as those that need a newer format. It returns
-// nil if there are none.
-func plainer(verdict *wire.Settlement) *wire.Settlement {
-	if reject := verdict.GetReject(); reject.GetNoEffect() {
-		return failure{TaskError{kind: kindPermanent, code: reject.Code}, reject.Text, reject.StackTrace}.settlement()
-	}
-	if held := verdict.GetUnavailable(); held.GetDelay() != nil {
-		return failure{TaskError{kind: kindUnavailable, dependency: held.Dependency}, held.Text, ""}.settlement()
-	} else if held.GetDependency() != "" {
-		return failure{TaskError{kind: kindUnavailable}, held.Text, ""}.settlement()
-	}
-	return nil
-}

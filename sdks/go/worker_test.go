@@ -34,6 +34,13 @@ func delivery(name string) *wire.Delivery {
 	return &wire.Delivery{Message: &wire.Message{Body: []byte(name)}, LeaseToken: []byte(name), LeaseRemaining: durationpb.New(time.Hour)}
 }
 
+// countedDelivery returns one whose lease a limit of a dependency counts.
+func countedDelivery(name string) *wire.Delivery {
+	counted := delivery(name)
+	counted.Limited, counted.LeaseCounted = true, new(true)
+	return counted
+}
+
 func newWorkerNode(t *testing.T, refuse func(proto.Message) error, deliveries ...*wire.Delivery) *workerNode {
 	t.Parallel()
 	n := &workerNode{t: t, refuseItem: func(proto.Message) string { return "" }}
@@ -119,11 +126,10 @@ func (n *workerNode) work(handler func(context.Context, string, *Task) (any, err
 }
 
 func TestACountedLeaseOutlastsTheTimeout(t *testing.T) {
-	counted, old, rated := delivery("counted"), delivery("old"), delivery("rated")
-	counted.Limited, counted.OwnLimitsOnly, counted.LeaseCounted = true, true, proto.Bool(true)
-	rated.Limited, rated.OwnLimitsOnly, rated.LeaseCounted = true, true, proto.Bool(false)
-	old.Limited = true
-	n, proceed := newWorkerNode(t, refuseNothing, counted, old, rated), make(chan struct{})
+	counted, shared, rated := countedDelivery("counted"), countedDelivery("shared"), delivery("rated")
+	counted.OwnLimitsOnly = true
+	rated.Limited, rated.OwnLimitsOnly, rated.LeaseCounted = true, true, new(false)
+	n, proceed := newWorkerNode(t, refuseNothing, counted, shared, rated), make(chan struct{})
 	n.work(func(context.Context, string, *Task) (any, error) { <-proceed; return nil, nil }, WithTimeout(time.Second))
 	n.await("settled rated: Retry TIMEOUT", 1)
 	n.await("keeps its lease", 2)
@@ -132,12 +138,11 @@ func TestACountedLeaseOutlastsTheTimeout(t *testing.T) {
 	same(t, "settlements while the handlers run", n.count("settled "), 1)
 	close(proceed)
 	n.await("settled counted: Retry TIMEOUT", 1)
-	n.await("settled old: Unavailable", 1)
+	n.await("settled shared: Unavailable", 1)
 }
 
 func TestACountedLeaseOutlastsTheWorker(t *testing.T) {
-	counted := delivery("counted")
-	counted.Limited = true
+	counted := countedDelivery("counted")
 	n, proceed, tasks := newWorkerNode(t, refuseNothing, counted, delivery("plain")), make(chan struct{}), make(chan *Task, 2)
 	stop := n.work(func(_ context.Context, _ string, task *Task) (any, error) { tasks <- task; <-proceed; return nil, nil })
 	running := []*Task{<-tasks, <-tasks}
@@ -152,8 +157,7 @@ func TestACountedLeaseOutlastsTheWorker(t *testing.T) {
 }
 
 func TestClosingReleasesALeaseThatHasOutlastedTheWorker(t *testing.T) {
-	counted := delivery("counted")
-	counted.Limited = true
+	counted := countedDelivery("counted")
 	n := newWorkerNode(t, refuseNothing, counted)
 	stop := n.work(n.hang)
 	n.await("began", 1)
@@ -171,8 +175,8 @@ func (n *workerNode) hang(context.Context, string, *Task) (any, error) {
 func TestAHungHandlerWithACountedLeaseStallsTheWorker(t *testing.T) {
 	for _, ending := range []string{"returns", "is abandoned"} {
 		t.Run(ending, func(t *testing.T) {
-			counted := delivery("counted")
-			counted.Limited, counted.OwnLimitsOnly = true, true
+			counted := countedDelivery("counted")
+			counted.OwnLimitsOnly = true
 			n := newWorkerNode(t, refuseNothing, counted)
 			hanging, proceed := context.WithCancel(t.Context())
 			defer proceed()
@@ -191,8 +195,7 @@ func TestAHungHandlerWithACountedLeaseStallsTheWorker(t *testing.T) {
 }
 
 func TestUpToMaxOverdueHandlersLeaveTheirSlots(t *testing.T) {
-	counted := delivery("counted")
-	counted.Limited = true
+	counted := countedDelivery("counted")
 	start := func(t *testing.T, deliveries ...*wire.Delivery) *workerNode {
 		n := newWorkerNode(t, refuseNothing, deliveries...)
 		n.work(n.hang, WithConcurrency(1), WithMaxOverdue(1), WithTimeout(time.Second),
@@ -336,24 +339,19 @@ func TestACountedLeaseOutlastsTheRefusalOfItsSaga(t *testing.T) {
 	}
 }
 
-func TestARefusalIsFinalWithAnOlderServerOrALeaseThatIsNotCounted(t *testing.T) {
+func TestARefusalIsFinalForALeaseThatIsNotCounted(t *testing.T) {
 	n := newWorkerNode(t, refuseNothing)
 	n.refuseItem = func(proto.Message) string { return "SAGA_CANCELLING" }
 	w := &worker{client: n.client, handling: t.Context(), alive: t.Context()}
-	for counted, refusals := range map[bool]int{false: 1, true: 2} {
-		j := w.newJob(stepDelivery(counted, time.Hour), time.Now())
-		for range refusals {
-			same(t, "final too early", j.final, false)
-			w.extend([]extension{{job: j, asOverdue: j.overdue}})
-		}
-		same(t, "in its last minute", j.final && time.Until(j.ends) <= lastMinute, true)
-		same(t, "a late result is dropped", j.isWithdrawn(time.Now().Add(time.Hour)), false)
-	}
+	j := w.newJob(stepDelivery(false, time.Hour), time.Now())
+	same(t, "final too early", j.final, false)
+	w.extend([]extension{{job: j}})
+	same(t, "in its last minute", j.final && time.Until(j.ends) <= lastMinute, true)
+	same(t, "a late result is dropped", j.isWithdrawn(time.Now().Add(time.Hour)), false)
 }
 
 func TestTheCountedLeaseOfAStepIsExtendedWithin20Seconds(t *testing.T) {
-	w, now, plain := &worker{client: &Client{}, handling: t.Context()}, time.Now(), delivery("plain")
-	plain.Limited = true
+	w, now, plain := &worker{client: &Client{}, handling: t.Context()}, time.Now(), countedDelivery("plain")
 	soon := func(d *wire.Delivery) bool { return w.newJob(d, now).extendAt.Sub(now) <= 20*time.Second }
 	same(t, "extended soon", []bool{soon(stepDelivery(true, time.Hour)), soon(stepDelivery(false, time.Hour)), soon(plain)},
 		[]bool{true, false, false})

@@ -236,7 +236,8 @@ func (d *driver) run(line json.RawMessage) (object, error) {
 			options = append(options, ticketrail.WithTokenProvider(cachingProvider(c.Provider)))
 		}
 		if c.TokenFunc != "" {
-			options = append(options, ticketrail.WithTokenFunc(func() (string, error) { return askForToken(c.TokenFunc) }))
+			uncached := func(ticketrail.TokenRequest) (string, error) { return askForToken(c.TokenFunc) }
+			options = append(options, ticketrail.WithTokenProvider(uncached))
 		}
 		if c.Hooks {
 			options = append(options, ticketrail.WithSendHook(printSend), ticketrail.WithHandlerHook(printHandled))
@@ -254,7 +255,7 @@ func (d *driver) run(line json.RawMessage) (object, error) {
 	case "signal":
 		err = d.client.SignalSaga(ctx, c.signal())
 	case "cancel":
-		cancelled, err := d.client.CancelSagaWithResult(ctx, c.cancel())
+		cancelled, err := d.client.CancelSaga(ctx, c.cancel())
 		return object{"phase": cancelled.Phase, "never_started": cancelled.NeverStarted}, err
 	case "wait":
 		return d.wait(ctx, c)

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -24,10 +23,7 @@ type Server struct {
 
 	t       testing.TB
 	program string
-	isOld   bool // it has no clock for tests
 }
-
-var oldVersion = regexp.MustCompile(`^rail 0\.[12]\.`)
 
 // StartServer starts a server, which stops when the test ends. The program is the file in TICKETRAIL_TEST_RAIL_BIN, or else
 // `rail` on the PATH. If the server is not ready within 30 s, the test fails with its log.
@@ -47,13 +43,6 @@ func start(t testing.TB, relay []string) *Server {
 	t.Helper()
 	s := &Server{t: t, program: cmp.Or(os.Getenv("TICKETRAIL_TEST_RAIL_BIN"), "rail")}
 	mode := append([]string{"dev", "--for-tests"}, relay...)
-	// If the program cannot run, the start below says so.
-	version, _ := s.command("--version").Output()
-	if s.isOld = oldVersion.Match(version); s.isOld {
-		if mode = []string{"serve"}; relay != nil {
-			t.Fatalf("expected rail 0.3.0 or later for a server with a database, but %s is %s", s.program, version)
-		}
-	}
 	dir := t.TempDir()
 	ready := filepath.Join(dir, "ready")
 	serve := s.command(append(mode, "--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none",
@@ -126,9 +115,6 @@ func (s *Server) ApplyFile(path string) {
 // for workers in between: for up to 3 s if a handler makes no progress. Start the workers first. With 0, it only waits.
 func (s *Server) Advance(by time.Duration) time.Time {
 	s.t.Helper()
-	if s.isOld {
-		s.t.Fatalf("expected rail 0.3.0 or later to advance the clock, but %s is older", s.program)
-	}
 	if by < 0 {
 		s.t.Fatalf("expected a time of 0 or more to advance the clock by, but got %v", by)
 	}

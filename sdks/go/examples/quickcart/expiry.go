@@ -11,7 +11,7 @@ import (
 // A cancel may come before its saga, if the order's event is late. The saga then never starts. A repeated cancel is harmless.
 func runExpiry(ctx context.Context, client *ticketrail.Client, desk *desk) error {
 	expire := func(ctx context.Context, id string, task *ticketrail.Task) (any, error) {
-		err := client.CancelSaga(ctx, ticketrail.Cancel{Definition: "quickcart-order", ID: id, Reason: "not confirmed in time"})
+		_, err := client.CancelSaga(ctx, ticketrail.Cancel{Definition: "quickcart-order", ID: id, Reason: "not confirmed in time"})
 		outcome := ""
 		if ticketrail.Reason(err) == "TOO_LATE" {
 			outcome = "CONFIRMED"

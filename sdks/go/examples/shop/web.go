@@ -115,9 +115,9 @@ func (s *shop) routes() http.Handler {
 func respond(success int, handle func(*http.Request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, err := handle(r)
-		var refused refusal
+		refused, isRefused := errors.AsType[refusal](err)
 		switch {
-		case errors.As(err, &refused):
+		case isRefused:
 			http.Error(w, refused.text, refused.status)
 		case ticketrail.Reason(err) == "INVALID":
 			http.Error(w, err.Error(), http.StatusBadRequest)
