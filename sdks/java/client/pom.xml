@@ -149,9 +149,8 @@
           <execution>
             <id>default-testCompile</id>
             <configuration>
-              <compilerArgs combine.self="override">
-                <arg>-Xlint:all</arg>
-                <arg>-Werror</arg>
+              <compilerArgs combine.children="append">
+                <arg>-Xdoclint:none</arg>
               </compilerArgs>
             </configuration>
           </execution>

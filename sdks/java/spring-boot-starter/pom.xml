@@ -155,7 +155,7 @@
             <id>default-compile</id>
             <configuration>
               <proc combine.self="override"/>
-              <annotationProcessorPaths>
+              <annotationProcessorPaths combine.children="append">
                 <path>
                   <groupId>org.springframework.boot</groupId>
                   <artifactId>spring-boot-configuration-processor</artifactId>
@@ -184,12 +184,7 @@
   <profiles>
     <!-- The script `tasks` also lints the Kotlin sample. Only `tasks try` compiles it, since the compiler is slow. -->
     <profile>
-      <id>lint-kotlin</id>
-      <activation>
-        <property>
-          <name>ticketrail.out</name>
-        </property>
-      </activation>
+      <id>lint</id>
       <build>
         <plugins>
           <plugin>

@@ -6,6 +6,7 @@ import jakarta.persistence.GenerationType;
 import jakarta.persistence.Id;
 import jakarta.persistence.Table;
 
+@SuppressWarnings("UnusedVariable") // JPA reads the fields.
 @Entity
 @Table(name = "ledger")
 class LedgerEntry {

@@ -5,6 +5,7 @@ import jakarta.persistence.Id;
 import jakarta.persistence.Table;
 import org.springframework.data.domain.Persistable;
 
+@SuppressWarnings("UnusedVariable") // JPA reads the fields.
 @Entity
 @Table(name = "orders")
 class Order implements Persistable<String> {

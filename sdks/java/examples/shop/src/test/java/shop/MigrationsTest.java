@@ -26,6 +26,7 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 import org.springframework.core.io.ClassPathResource;
+import org.springframework.core.io.FileSystemResource;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.jdbc.datasource.init.ResourceDatabasePopulator;
@@ -52,8 +53,8 @@ class MigrationsTest {
     @BeforeEach
     void createTheReleasedTables() {
         sql.execute("CREATE SCHEMA " + schema);
-        scripts("postgres.sql").execute(database);
-        ResourceDatabasePopulator outbox = scripts("outbox.sql");
+        released("inbox-0.3.0.sql").execute(database);
+        ResourceDatabasePopulator outbox = released("outbox-0.3.0.sql");
         outbox.setSeparator(ScriptUtils.EOF_STATEMENT_SEPARATOR);
         outbox.execute(database);
         sql.execute("INSERT INTO ticketrail_inbox (key, state) VALUES ('k', 'done'); "
@@ -68,6 +69,10 @@ class MigrationsTest {
     private static String urlOf(String schema) {
         String url = System.getenv("SPRING_DATASOURCE_URL");
         return url + (url.contains("?") ? "&" : "?") + "currentSchema=" + schema;
+    }
+
+    private static ResourceDatabasePopulator released(String name) {
+        return new ResourceDatabasePopulator(new FileSystemResource("../../../../cluster-tests/fixtures/schemas/" + name));
     }
 
     private static ResourceDatabasePopulator scripts(String... names) {

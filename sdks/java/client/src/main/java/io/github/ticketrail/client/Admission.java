@@ -25,8 +25,8 @@ final class Admission {
 
     boolean outlasts(Refusal refusal, Version<String> token, boolean isLatest) {
         if (refusal.isDenied()) {
-            // That also ends a long poll whose token has expired meanwhile. A repeat tells the two apart.
-            boolean isFirst = token != denied;
+            // That also ends a long poll whose token was revoked meanwhile. A repeat tells the two apart.
+            boolean isFirst = !token.equals(denied);
             isAdmitted = true;
             denied = token;
             return isFirst;

@@ -4,6 +4,7 @@ import com.google.protobuf.Empty;
 import com.google.protobuf.InvalidProtocolBufferException;
 import com.google.protobuf.MessageLite;
 import com.google.protobuf.Parser;
+import io.github.ticketrail.client.internal.Hosting;
 import io.github.ticketrail.v1.CancelRequest;
 import io.github.ticketrail.v1.CancelResponse;
 import io.github.ticketrail.v1.CancelResult;
@@ -37,7 +38,6 @@ import io.github.ticketrail.v1.RequestId;
 import io.github.ticketrail.v1.RescheduleRequest;
 import io.github.ticketrail.v1.RescheduleResponse;
 import io.github.ticketrail.v1.SagaKey;
-import io.github.ticketrail.v1.SagaPart;
 import io.github.ticketrail.v1.SettleRequest;
 import io.github.ticketrail.v1.SettleResponse;
 import io.github.ticketrail.v1.Settlement;
@@ -49,11 +49,10 @@ import java.io.ByteArrayInputStream;
 import java.io.InputStream;
 import java.time.Duration;
 import java.util.List;
-import java.util.Map;
-import java.util.Set;
-import java.util.concurrent.atomic.AtomicInteger;
+import java.util.Optional;
 import java.util.function.Consumer;
 import java.util.function.Function;
+import java.util.function.LongFunction;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
@@ -96,12 +95,11 @@ final class Calls {
     private static final MethodDescriptor<GetSagaRequest, GetSagaResponse> GET_SAGA =
             method("SagaService/GetSaga", GetSagaRequest::parser, GetSagaResponse::parser);
 
-    /** The format of sagas with headers and a priority. */
-    private static final int ORDERS_FORMAT = 10;
+    /** The longest time for which the server is asked to hold a read. Proxies cut calls that are silent for a minute. */
+    private static final long MAX_HOLD = 30 * Time.SECOND;
 
     final Routes routes;
     final long timeout;
-    private final AtomicInteger format = new AtomicInteger();
 
     Calls(Routes routes, Duration timeout) {
         this.routes = routes;
@@ -199,7 +197,6 @@ final class Calls {
     }
 
     CommitResponse commit(CommitRequest request) {
-        checkFormat(request);
         return committing(request).run(timeout, 0);
     }
 
@@ -207,7 +204,6 @@ final class Calls {
         return new Exchange<>(routes, COMMIT, (id, wait) -> request.toBuilder().setRequestId(id).build());
     }
 
-    /** The start must have passed {@link #checkFormat(StartSagaRequest)}. */
     StartSagaResponse startOne(StartSagaRequest request, Exchange.Tries earlier, Consumer<Exchange.Setback> listener) {
         return new Exchange<>(routes, START, (id, wait) -> request.toBuilder().setRequestId(id).build())
                 .whenSetBack(listener)
@@ -229,45 +225,24 @@ final class Calls {
         }).run(timeout, hold);
     }
 
+    /** Calls {@code read} with the time for which the server may hold it, until it finds something or the time is over. */
+    static <T> Optional<T> await(Duration timeout, LongFunction<Optional<T>> read) {
+        Optional.ofNullable(Hosting.BEFORE_AWAIT.get()).ifPresent(Runnable::run);
+        long until = System.nanoTime() + Time.nanos(timeout);
+        Optional<T> found;
+        do {
+            found = read.apply(Math.min(Time.left(until), MAX_HOLD));
+        } while (found.isEmpty() && !Time.isOver(until));
+        return found;
+    }
+
     void ping(Duration within) {
-        if (cluster(Time.nanos(within)).getLeaderId() == 0) {
+        var exchange = new Exchange<>(routes, GET_CLUSTER, (id, wait) -> GetClusterRequest.getDefaultInstance());
+        if (exchange.run(Time.nanos(within), 0).getLeaderId() == 0) {
             routes.leave(routes.current());
             throw new UnavailableException(
                     "expected a cluster with a leader, but the node that answered knows none", "NO_QUORUM");
         }
-    }
-
-    private GetClusterResponse cluster(long within) {
-        return new Exchange<>(routes, GET_CLUSTER, (id, wait) -> GetClusterRequest.getDefaultInstance()).run(within, 0);
-    }
-
-    void checkFormat(CommitRequest commit) {
-        commit.getSagaList().stream().filter(SagaPart::hasStart).forEach(part -> checkFormat(part.getStart()));
-    }
-
-    /** Refuses a start of which an older node would drop a part. The trace may be dropped: no order must fail for that. */
-    void checkFormat(StartSagaRequest start) {
-        boolean needsIt = start.hasPriority() || !Set.of("traceparent", "tracestate").containsAll(start.getHeadersMap().keySet());
-        if (!needsIt || format.get() >= ORDERS_FORMAT || askFormat() >= ORDERS_FORMAT) {
-            return;
-        }
-        try {
-            // A node reports the format that it has applied, so it may be behind. After a linearizable read, it is not.
-            getSaga(start.getSaga(), 0);
-        } catch (RefusedException expected) {
-            // The saga need not exist.
-        }
-        int uses = askFormat();
-        if (uses < ORDERS_FORMAT) {
-            String found = uses == 0 ? "the server is too old to report a format" : "the cluster uses " + uses;
-            String text = "expected format " + ORDERS_FORMAT + ", which a start with headers or a priority needs, but " + found
-                    + "; upgrade all nodes, then run `rail cluster finalize-upgrade`";
-            throw new RefusedException(text, "UPGRADING", Map.of("needs_format", String.valueOf(ORDERS_FORMAT)), null);
-        }
-    }
-
-    private int askFormat() {
-        return format.accumulateAndGet(cluster(timeout).getEntryFormat(), Math::max);
     }
 
     static <Q extends MessageLite, R extends MessageLite> MethodDescriptor<Q, R> method(

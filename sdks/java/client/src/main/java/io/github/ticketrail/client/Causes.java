@@ -33,6 +33,7 @@ final class Causes {
     }
 
     /** The exception's text, with that of its root cause. */
+    @SuppressWarnings("ReferenceEquality") // An error without a cause is its own root.
     static String text(Throwable error) {
         List<Throwable> chain = chain(error);
         Throwable root = chain.getLast();

@@ -164,6 +164,7 @@ final class Exchange<Q extends MessageLite, R> {
         return run(routes, timeout, wait, Tries.none(System.nanoTime()));
     }
 
+    @SuppressWarnings("FutureReturnValueIgnored") // onSent only notifies, and the attempt does not depend on it.
     private R run(Routes routes, long timeout, long wait, Tries earlier) {
         long began = earlier.began;
         long deadline = began + timeout + wait;

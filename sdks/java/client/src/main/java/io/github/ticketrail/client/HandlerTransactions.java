@@ -29,7 +29,7 @@ record HandlerTransactions(Transactions transactions) {
                 if (!Causes.hasSqlState(error, SERIALIZATION_FAILURE)) {
                     throw error;
                 }
-                long delay = ThreadLocalRandom.current().nextLong(Math.min(RERUN_DELAY, 5 * Time.MILLISECOND << runs));
+                long delay = ThreadLocalRandom.current().nextLong(Math.min(RERUN_DELAY, (5 * Time.MILLISECOND) << runs));
                 if (runs == RUNS || task.isStopRequested() || Time.left(until) <= delay || !Time.sleep(delay)) {
                     String text = "expected a transaction without a serialization failure, but each of " + runs + " runs had one";
                     throw TaskException.retry(SERIALIZATION_FAILURE, text).because(error);

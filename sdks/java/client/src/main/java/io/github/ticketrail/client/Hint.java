@@ -4,16 +4,17 @@ import io.grpc.Metadata;
 import java.lang.System.Logger.Level;
 import org.jspecify.annotations.Nullable;
 
-/** The leader that a reply names, and the cluster id of the node that names it. Servers before 0.3.0 give no id. */
-record Hint(Address leader, @Nullable String cluster) {
+/** The leader that a reply names, and the cluster id of the node that names it. */
+record Hint(Address leader, String cluster) {
     static final Metadata.Key<String> LEADER = Metadata.Key.of("ticketrail-leader", Metadata.ASCII_STRING_MARSHALLER);
     static final Metadata.Key<String> CLUSTER = Metadata.Key.of("ticketrail-cluster", Metadata.ASCII_STRING_MARSHALLER);
 
-    /** Null if the reply names no usable address. */
+    /** Null if the reply names no usable address, or no cluster id. */
     static @Nullable Hint of(Metadata reply) {
         String named = reply.get(LEADER);
+        String cluster = clusterOf(reply);
         try {
-            return named == null ? null : new Hint(Address.parse(named), clusterOf(reply));
+            return named == null || cluster == null ? null : new Hint(Address.parse(named), cluster);
         } catch (IllegalArgumentException unusable) {
             Log.LOG.log(Level.DEBUG, "the leader's address is not usable", unusable);
             return null;

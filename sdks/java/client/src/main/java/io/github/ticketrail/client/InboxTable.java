@@ -47,6 +47,7 @@ record InboxTable(Connection connection, Duration lockWait, Flushable pending, A
             WITH deleted AS (DELETE FROM ticketrail_inbox WHERE NOT starts_with(key, '|') AND changed_at < now() - make_interval(secs => ?)
             AND (state IN ('failed', 'done', 'undone') OR changed_at < now() - interval '400 days') RETURNING key)
             SELECT count(*) FROM deleted WHERE split_part(key, '|', 4) !~ '^(saga|undo)'""";
+    @SuppressWarnings("InlineFormatString") // The SQL statements are kept together.
     private static final String PRUNE = """
             DELETE FROM ticketrail_inbox WHERE key = ANY (ARRAY(SELECT key FROM ticketrail_inbox
             WHERE %s AND changed_at < now() - make_interval(secs => ?) LIMIT %s FOR UPDATE SKIP LOCKED))""";

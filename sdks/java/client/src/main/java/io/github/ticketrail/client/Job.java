@@ -56,7 +56,7 @@ final class Job {
 
     /** Whether a limit counts the lease, which must then last as long as the work. */
     static boolean isCounted(Delivery delivery) {
-        return delivery.hasLeaseCounted() ? delivery.getLeaseCounted() : delivery.getLimited();
+        return delivery.getLeaseCounted();
     }
 
     /** Whether its slot stays taken until it is settled: its queue has limits, or its saga's next step must precede new ones. */
@@ -173,10 +173,10 @@ final class Job {
         }
     }
 
-    /** The saga has withdrawn the step. A counted lease goes on as overdue, unless an older server has refused that too. */
-    synchronized void refusedBySaga(Extension extension) {
+    /** The saga has withdrawn the step. A counted lease goes on as overdue, which a saga does not refuse. */
+    synchronized void refusedBySaga() {
         leaseEnds = System.nanoTime() + Math.min(Time.left(leaseEnds), LAST_MINUTE);
-        if (extension.getOverdue() || concluded || !isCounted(task.delivery)) {
+        if (concluded || !isCounted(task.delivery)) {
             stopExtending();
         } else if (abandonedAt == null) {
             abandonedAt = leaseEnds;

@@ -115,7 +115,7 @@ final class Keeper implements Runnable {
             if (result.hasExtended()) {
                 job.extended(extension, since, Wire.nanos(result.getExtended().getLeaseRemaining()));
             } else if (reason.equals("SAGA_CANCELLING") || reason.equals("STEP_OVERDUE")) {
-                job.refusedBySaga(extension);
+                job.refusedBySaga();
             } else if (reason.equals("LEASE_LOST")) {
                 lost(job);
             }

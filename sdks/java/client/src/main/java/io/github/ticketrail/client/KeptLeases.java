@@ -54,11 +54,11 @@ final class KeptLeases {
         }
     }
 
+    @SuppressWarnings("FutureReturnValueIgnored") // During a shutdown the removal of the hook fails, which does no harm.
     private void releaseAtExit() {
         Thread hook = Threads.daemon("ticketrail-release", () -> release(List.of(this)));
         try {
             Runtime.getRuntime().addShutdownHook(hook);
-            // During a shutdown the removal fails, which does no harm.
             ended.thenRun(() -> Runtime.getRuntime().removeShutdownHook(hook));
         } catch (IllegalStateException shuttingDown) {
             release(List.of(this));

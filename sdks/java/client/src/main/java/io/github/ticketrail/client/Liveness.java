@@ -18,6 +18,7 @@ final class Liveness {
     }
 
     /** A call waits for this node. */
+    @SuppressWarnings("FutureReturnValueIgnored") // The check runs in the background, and reports to the routes.
     void watch(Routes routes, Routes.Node node) {
         if (!Time.isOver(heardAt + QUIET) || !isChecking.compareAndSet(false, true)) {
             return;

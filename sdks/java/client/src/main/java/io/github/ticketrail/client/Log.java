@@ -25,7 +25,7 @@ final class Log {
     static String withIds(String text, Task task) {
         StringBuilder line = new StringBuilder(text.replace('\n', ' ')).append(" message_id=").append(task.id());
         task.saga().ifPresent(saga -> line.append(" saga_id=").append(saga.sagaId()));
-        String[] trace = task.headers().getOrDefault("traceparent", "").split("-");
+        String[] trace = task.headers().getOrDefault("traceparent", "").split("-", -1);
         return (trace.length >= 4 ? line.append(" trace_id=").append(trace[1]) : line).toString();
     }
 }

@@ -94,6 +94,7 @@ final class OtelHook implements Hook {
         return within(parent, span, shared, next, (attributes, seconds) -> otel.processing.record(seconds, attributes));
     }
 
+    @SuppressWarnings("MustBeClosedChecker") // The scope is closed after the measurement, whose exemplar needs the span.
     private static <T extends @Nullable Object> T within(
             Context parent, SpanBuilder builder, Attributes shared, Supplier<T> work, ObjDoubleConsumer<Attributes> measured) {
         Span span = builder.setParent(parent).setAllAttributes(shared).startSpan();
@@ -123,6 +124,7 @@ final class OtelHook implements Hook {
     }
 
     /** A program may set the global instance after it has made its client. */
+    @SuppressWarnings("ReferenceEquality") // Instruments belong to one instance of OpenTelemetry.
     private Instruments instruments() {
         OpenTelemetry current = openTelemetry.get();
         Instruments known = instruments;

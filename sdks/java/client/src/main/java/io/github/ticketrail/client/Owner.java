@@ -11,7 +11,7 @@ import java.util.regex.Pattern;
  * Which saga the records of a step belong to. Once a saga's retention is over, its id can start another one: the first keeps the
  * plain keys, and each later one gets its own. All times are milliseconds since the Unix epoch.
  *
- * @param first the start of the saga that has the plain keys; 0 for one that an SDK before 0.4.0 has served
+ * @param first the start of the saga that has the plain keys; 0 for one whose records have no owner row
  * @param latest the start of the newest saga with this id
  * @param created when the owner row was created, on the inbox's clock
  * @param checksum of the newest saga's input
@@ -44,6 +44,7 @@ record Owner(long first, long latest, long created, long checksum) {
     static StepRecord.Changed changeOwn(StepRecord.Store records, SagaDelivery saga, StepRecord.Change change) {
         var work = saga.task.delivery.getSaga();
         saga.task.keySuffix = "";
+        // The saga of a TestTask has no start.
         if (!work.hasStartedAt()) {
             return records.change(saga.forwardKey(), change);
         }
@@ -57,7 +58,7 @@ record Owner(long first, long latest, long created, long checksum) {
         }
         if (start.origin(owner) == owner.first) {
             // A record that is older than its owner row, and than the saga itself, is that of an earlier saga.
-            // One that has failed is as good as none, and older workers must find this saga's record there.
+            // One that has failed is as good as none.
             long earliest = Math.min(owner.created, start.since - SKEW);
             Predicate<StepRecord> isTaken = record -> record.state() != State.NEW
                     && record.state() != State.FAILED

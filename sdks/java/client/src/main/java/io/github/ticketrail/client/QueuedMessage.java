@@ -30,7 +30,7 @@ public final class QueuedMessage {
                 .setQueue(which.getDedup().getQueue())
                 .setDedupId(which.getDedup().getDedupId())
                 .build();
-        return LongWait.until("the message", timeout, hold -> {
+        return Calls.await(timeout, hold -> {
             GetResponse found = client.calls.getMessage(request, hold);
             boolean hasEnded = found.hasOutcome() || found.getMessage().getMessage().hasDeadLetter();
             return hasEnded ? Optional.of(new MessageResult(found, client.wire.bodies)) : Optional.empty();

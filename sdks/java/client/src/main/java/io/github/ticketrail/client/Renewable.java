@@ -12,11 +12,11 @@ import org.jspecify.annotations.Nullable;
 /** A credential that can change while the program runs. While its source fails, as in the middle of a renewal, it stays as it is. */
 final class Renewable<T> {
     private static final long MAX_AGE = Time.SECOND;
-    /** How long the nodes may take to learn of a new token. */
+    /** How long the nodes may take to learn of a new token from a file. */
     private static final long NEW_FOR = 10 * Time.SECOND;
 
-    /** A function may wait for a provider, so it runs on a thread of its own, and the last value serves meanwhile. */
-    enum Kind { FIXED, FILE, FUNCTION, PROVIDER }
+    /** A provider may be slow, so it runs on a thread of its own, and the last value serves meanwhile. */
+    enum Kind { FIXED, FILE, PROVIDER }
 
     /** A value, and how many came before it. */
     record Version<T>(@Nullable T value, long number) {}
@@ -42,7 +42,7 @@ final class Renewable<T> {
     }
 
     Renewable(Supplier<@Nullable T> source, Kind kind) {
-        this(kind, unused -> source.get());
+        this(kind, _ -> source.get());
     }
 
     /** An error of this first reading is the caller's. */
@@ -68,7 +68,7 @@ final class Renewable<T> {
     }
 
     boolean isLatest(Version<T> version) {
-        return version == latest;
+        return version.equals(latest);
     }
 
     /** Whether the value has replaced another so lately that a node may not know it yet. */
@@ -83,7 +83,7 @@ final class Renewable<T> {
 
     /** The next call of the source hears of this. */
     synchronized void onRefused(Version<T> version) {
-        if (version == latest) {
+        if (version.equals(latest)) {
             refused = version;
         }
     }
@@ -105,7 +105,7 @@ final class Renewable<T> {
     boolean force(long patience, boolean awaitsTurn) {
         CountDownLatch running;
         synchronized (this) {
-            long delay = isFunction() ? Time.left(forcedAt + MAX_AGE) : 0;
+            long delay = kind == Kind.PROVIDER ? Time.left(forcedAt + MAX_AGE) : 0;
             if (renewal.getCount() == 0 && (delay == 0 || awaitsTurn)) {
                 forcedAt = System.nanoTime() + delay;
                 renew(delay);
@@ -120,13 +120,9 @@ final class Renewable<T> {
         }
     }
 
-    private boolean isFunction() {
-        return kind == Kind.FUNCTION || kind == Kind.PROVIDER;
-    }
-
     private void renew(long delay) {
         readAt = System.nanoTime() + delay;
-        if (!isFunction()) {
+        if (kind != Kind.PROVIDER) {
             read();
             return;
         }
@@ -144,7 +140,7 @@ final class Renewable<T> {
 
     private void read() {
         try {
-            boolean isRefused = refused == latest;
+            boolean isRefused = latest.equals(refused);
             T value = source.apply(isRefused ? latest.value : null);
             if (isRefused) {
                 refused = null;
@@ -156,7 +152,7 @@ final class Renewable<T> {
             }
             isFailing = false;
         } catch (Exception error) {
-            // A supplier in Kotlin throws checked exceptions too.
+            // A provider in Kotlin throws checked exceptions too.
             if (!isFailing) {
                 Log.LOG.log(Level.WARNING, "the last credentials stay in use: " + error.getMessage());
             }

@@ -28,31 +28,34 @@ final class Returned {
 
     /** Finishes the work that a handler has left in its result. An exception that it has returned is thrown. */
     static @Nullable Object finished(Task task, @Nullable Object value) throws InterruptedException, ExecutionException {
-        if (value instanceof Throwable error) {
-            throw TaskException.of(error);
-        } else if (value instanceof CompletionStage<?> stage) {
-            // Some stages are futures that refuse get().
-            CompletableFuture<@Nullable Object> future = new CompletableFuture<>();
-            stage.whenComplete((result, error) -> future.complete(error == null ? result : error));
-            // An interrupt would end only the wait, and not the work that a limit counts.
-            return finished(task, Job.isCounted(task.delivery) ? future.join() : future.get());
-        } else if (value instanceof Future<?> future) {
-            return finished(task, await(future, Job.isCounted(task.delivery)));
-        } else if (value instanceof BaseStream<?, ?> stream) {
-            try (stream) {
-                return finished(task, stream.iterator());
+        return switch (value) {
+            case Throwable error -> throw TaskException.of(error);
+            case CompletionStage<?> stage -> {
+                // Some stages are futures that refuse get().
+                CompletableFuture<@Nullable Object> future = new CompletableFuture<>();
+                stage.whenComplete((result, error) -> future.complete(error == null ? result : error));
+                // An interrupt would end only the wait, and not the work that a limit counts.
+                yield finished(task, Job.isCounted(task.delivery) ? future.join() : future.get());
             }
-        } else if (value instanceof Iterator<?> iterator) {
-            List<@Nullable Object> items = new ArrayList<>();
-            while (iterator.hasNext()) {
-                items.add(finished(task, iterator.next()));
+            case Future<?> future -> finished(task, await(future, Job.isCounted(task.delivery)));
+            case BaseStream<?, ?> stream -> {
+                try (stream) {
+                    yield finished(task, stream.iterator());
+                }
             }
-            return items;
-        } else if (value instanceof Output output && output.value != null) {
-            Output done = Output.of(finished(task, output.value));
-            return output.commit == null ? done : done.with(output.commit);
-        }
-        return value;
+            case Iterator<?> iterator -> {
+                List<@Nullable Object> items = new ArrayList<>();
+                while (iterator.hasNext()) {
+                    items.add(finished(task, iterator.next()));
+                }
+                yield items;
+            }
+            case Output output when output.value != null -> {
+                Output done = Output.of(finished(task, output.value));
+                yield output.commit == null ? done : done.with(output.commit);
+            }
+            case null, default -> value;
+        };
     }
 
     /** A cancelled future is done at once, though its work may go on. So one that a limit counts is not cancelled. */

@@ -99,6 +99,7 @@ final class Routes {
     }
 
     /** Drops the connection to {@code node} if the certificates have changed since it was opened. Returns whether it did. */
+    @SuppressWarnings("ReferenceEquality") // The context is the same object for as long as its files are the same.
     boolean renewTls(Node node) {
         if (tls.renewed() == node.tls) {
             return false;
@@ -192,6 +193,7 @@ final class Routes {
     }
 
     /** Follows the leader that a reply of {@code from} names. Returns whether the next call goes there already. */
+    @SuppressWarnings("FutureReturnValueIgnored") // No call waits for the probe.
     boolean follow(Node from, Metadata reply) {
         failedDials.set(0);
         Hint hint = followsHints ? Hint.of(reply) : null;
@@ -206,7 +208,7 @@ final class Routes {
         Node candidate;
         synchronized (this) {
             foreign.values().removeIf(Time::isOver);
-            if (closed || hint.cluster() == null || avoids(leader) || foreign.containsKey(leader)) {
+            if (closed || avoids(leader) || foreign.containsKey(leader)) {
                 return false;
             }
             Node proven = proven(leader);
@@ -332,6 +334,7 @@ final class Routes {
     }
 
     /** Asks another node for the leader, while a call waits for {@code slow}: a frozen node keeps its connections open. */
+    @SuppressWarnings("FutureReturnValueIgnored") // No call waits for the other node's reply.
     void doubt(Node slow) {
         Node other;
         synchronized (this) {

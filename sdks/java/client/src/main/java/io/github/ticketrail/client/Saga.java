@@ -56,14 +56,9 @@ public final class Saga {
 
     /**
      * Cancels a saga: its steps are undone. If it has not started yet, it never will. Once its pivot has begun, this is refused
-     * with {@code TOO_LATE}. After a restore, a marked saga becomes stuck instead; {@link #cancelWithResult} tells the two apart.
+     * with {@code TOO_LATE}. After a restore, a marked saga becomes stuck instead; the phase in the result tells the two apart.
      */
-    public void cancel(String id, String reason) {
-        cancelWithResult(id, reason);
-    }
-
-    /** As {@link #cancel}, and returns the saga's phase after the cancel. */
-    public Cancelled cancelWithResult(String id, String reason) {
+    public Cancelled cancel(String id, String reason) {
         record Result(boolean isNeverStarted, SagaInfo.Phase phase) implements Cancelled {}
         CancelSagaResponse cancelled = hooked(Operation.CANCEL, headers -> client.calls.cancel(client.wire.cancel(definition, id, reason)));
         return new Result(cancelled.getNeverStarted(), SagaInfo.Phase.of(cancelled.getPhase()));
@@ -76,7 +71,7 @@ public final class Saga {
 
     /** Waits until a saga is completed or compensated. The result is empty if the time is over first; the saga goes on. */
     public Optional<SagaInfo> await(String id, Duration timeout) {
-        return LongWait.until("the saga", timeout, hold -> Optional.of(look(id, hold)).filter(SagaInfo::isFinished));
+        return Calls.await(timeout, hold -> Optional.of(look(id, hold)).filter(SagaInfo::isFinished));
     }
 
     private <T> T hooked(Operation operation, Function<Headers, T> call) {

@@ -14,12 +14,7 @@ import java.sql.Statement;
 import java.util.Set;
 import java.util.regex.Pattern;
 
-/**
- * The SDK's tables, in the order in which all SDKs install them.
- *
- * <p>The resources {@code postgres.sql} and {@code outbox.sql} are the tables of 0.3.0, and must never change: applications name them
- * in migrations, whose tools keep a checksum or split them at each semicolon.
- */
+/** The SDK's tables, in the order in which all SDKs install them. */
 enum Schemas {
     INBOX("ticketrail_inbox", "install-inbox.sql"),
     OUTBOX("ticketrail_outbox", "install-outbox.sql");
@@ -39,7 +34,7 @@ enum Schemas {
 
     /** The statement with its body in single quotes: Spring's scripts know no dollar quotes, and would split it at each semicolon. */
     String sql() {
-        String[] parts = read(resource).split(Pattern.quote("$install$"));
+        String[] parts = read(resource).split(Pattern.quote("$install$"), -1);
         return parts[0] + "'" + parts[1].replace("'", "''") + "'" + parts[2];
     }
 

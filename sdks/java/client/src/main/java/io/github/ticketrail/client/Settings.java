@@ -26,7 +26,6 @@ final class Settings {
     @Nullable String namespace;
     @Nullable String token;
     @Nullable Path tokenFile;
-    @Nullable Supplier<String> tokenSupplier;
     @Nullable Function<TokenRequest, String> tokenProvider;
     @Nullable Path caFile;
     @Nullable Path certificate;
@@ -72,10 +71,6 @@ final class Settings {
         if (provider != null) {
             return new Renewable<String>(Renewable.Kind.PROVIDER,
                     refused -> checked(Objects.toString(provider.apply(TokenRequest.of(refused)), "").strip()));
-        }
-        Supplier<String> own = tokenSupplier;
-        if (own != null) {
-            return new Renewable<>(() -> checked(Objects.toString(own.get(), "").strip()), Renewable.Kind.FUNCTION);
         }
         String value = tokenFile == null ? text(token, "TICKETRAIL_TOKEN") : null;
         Path file = value == null ? file(tokenFile, "TICKETRAIL_TOKEN_FILE") : null;

@@ -39,9 +39,6 @@ final class Settler implements Runnable {
         Verdict verdict = job.verdict();
         if (verdict.commit() != null) {
             background.execute(() -> commit(job, verdict.commit()));
-        } else if (verdict.settlement().getReject().getNoEffect()) {
-            // An older cluster refuses the whole request for it.
-            background.execute(() -> settle(List.of(job), true));
         } else {
             waiting.add(job);
         }
@@ -67,7 +64,7 @@ final class Settler implements Runnable {
                 .givingUpAt(setback -> !isApart && setback.is(Refusal::mayBeOfOneItem));
         SettleResponse reply;
         try {
-            reply = persist(exchange, () -> {});
+            reply = persist(exchange);
         } catch (TicketrailException error) {
             if (jobs.size() > 1) {
                 // One of them may be at fault.
@@ -94,7 +91,7 @@ final class Settler implements Runnable {
     private void commit(Job job, CommitRequest parts) {
         var exchange = calls.committing(parts.toBuilder().addSettle(job.settlement()).build()).ofWorker();
         try {
-            persist(exchange, () -> calls.checkFormat(parts));
+            persist(exchange);
             slots.settled(List.of(job));
         } catch (TicketrailException error) {
             if (error.reason().equals("LEASE_LOST")) {
@@ -119,7 +116,7 @@ final class Settler implements Runnable {
      * Goes on until there is an answer. The cluster's lease clock stands still while it has no leader, so only it can say that a
      * verdict is too late. None takes effect twice: the first ends the lease.
      */
-    private <R> R persist(Exchange<?, R> exchange, Runnable check) {
+    private <R> R persist(Exchange<?, R> exchange) {
         long quietUntil = System.nanoTime() + WARN_AFTER;
         exchange.whenSetBack(setback -> {
             if (Time.isOver(quietUntil) && !Thread.currentThread().isInterrupted()) {
@@ -128,15 +125,9 @@ final class Settler implements Runnable {
         });
         while (true) {
             try {
-                check.run();
                 return exchange.run(calls.timeout, 0);
             } catch (UnavailableException | UnknownOutcomeException error) {
                 if (exchange.setback() != null || error.reason().equals("UPGRADING") || !Time.sleep(RETRY_DELAY)) {
-                    throw error;
-                }
-            } catch (RefusedException error) {
-                // The check is an ordinary call, which does not wait for a late token.
-                if (!calls.routes.tokens.isLate(error.reason()) || !Time.sleep(RETRY_DELAY)) {
                     throw error;
                 }
             }
@@ -156,11 +147,6 @@ final class Settler implements Runnable {
             return;
         }
         if (reason.equals("RATE_LIMITED") || reason.equals("TOO_MANY_REQUEST_IDS")) {
-            waiting.add(job);
-        } else if (reason.equals("UPGRADING") && sent.getReject().getNoEffect()) {
-            instead(job, TaskException.permanent(sent.getReject().getCode(), sent.getReject().getText()));
-        } else if (reason.equals("UPGRADING") && sent.getUnavailable().hasDelay()) {
-            job.revise(new Verdict(sent.toBuilder().setUnavailable(sent.getUnavailable().toBuilder().clearDelay()).build(), null));
             waiting.add(job);
         } else if (reason.equals("LEASE_LOST") && sent.hasAck() && job.isOverdue()) {
             // The saga has stopped waiting, but the lease still takes a slot of its limit.

@@ -25,6 +25,7 @@ final class SharedPool {
     }
 
     /** Passes a permit that the caller has acquired to a job. */
+    @SuppressWarnings("FutureReturnValueIgnored") // The action cannot fail.
     void lend(Job job) {
         holders.add(job);
         job.task.connectionFreed.thenRun(() -> {

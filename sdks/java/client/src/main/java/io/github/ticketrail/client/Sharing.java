@@ -61,7 +61,6 @@ final class Sharing {
     }
 
     StartSagaResponse start(StartSagaRequest item) {
-        calls.checkFormat(item);
         return starts.send(item.getSaga().getDefinition(), item);
     }
 

@@ -36,6 +36,7 @@ final class StackTraces {
         return section(title, frames, Integer.MAX_VALUE, BYTES);
     }
 
+    @SuppressWarnings("ReferenceEquality") // It asks for a position in the chain, whose errors may be equal.
     private static String title(Throwable cause, Throwable outermost) {
         return (cause == outermost ? "" : "Caused by: ") + cause;
     }

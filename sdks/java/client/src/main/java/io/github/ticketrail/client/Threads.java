@@ -24,6 +24,7 @@ final class Threads {
     }
 
     /** Any caller may create such a thread, so it inherits neither a priority nor a class loader. */
+    @SuppressWarnings("ThreadPriorityCheck") // A shared thread must not inherit the priority of the caller that starts it.
     static ThreadFactory shared(String name) {
         return work -> {
             Thread thread = daemon(name, work);

@@ -12,7 +12,6 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Function;
-import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -179,7 +178,6 @@ public final class TicketrailClient implements AutoCloseable {
             settings.token = token;
             settings.tokenFile = null;
             settings.tokenProvider = null;
-            settings.tokenSupplier = null;
             return this;
         }
 
@@ -188,23 +186,13 @@ public final class TicketrailClient implements AutoCloseable {
             settings.token = null;
             settings.tokenFile = file;
             settings.tokenProvider = null;
-            settings.tokenSupplier = null;
             return this;
         }
 
         /**
-         * Asks {@code supplier} for the token, as often as a {@link #tokenFile} is read, so it should cache. After the first time it
-         * runs on a thread of its own, and the last token serves while it hangs or throws.
-         */
-        public Builder tokenSupplier(Supplier<String> supplier) {
-            settings.tokenSupplier = supplier;
-            settings.tokenProvider = null;
-            return this;
-        }
-
-        /**
-         * As {@link #tokenSupplier}, for a function that caches the tokens of an identity provider. It is told when its token was
-         * refused. If it returns that token again, the refusal stands at once.
+         * Asks {@code provider} for the token, as often as a {@link #tokenFile} is read, so it should cache. After the first time it
+         * runs on a thread of its own, and the last token serves while it hangs or throws. It is told when its token was refused. If
+         * it returns that token again, the refusal stands at once.
          */
         public Builder tokenProvider(Function<TokenRequest, String> provider) {
             settings.tokenProvider = provider;

@@ -45,14 +45,14 @@ final class Tokens {
     }
 
     void onFailed(Version<String> token, Metadata reply) {
-        if ("keys".equals(reply.get(OUTAGE)) && token != accepted) {
+        if ("keys".equals(reply.get(OUTAGE)) && !token.equals(accepted)) {
             fallbackEnds = System.nanoTime() + FALLBACK;
         }
     }
 
     /** A lease cannot wait, so the other token is tried: a provider may sign with a key before it publishes it. */
     void onLeaseRefused(Version<String> token) {
-        fallbackEnds = System.nanoTime() + (token == accepted ? 0 : FALLBACK);
+        fallbackEnds = System.nanoTime() + (token.equals(accepted) ? 0 : FALLBACK);
     }
 
     /** Forces a renewal, or joins one. Returns whether another attempt may fare better. */
@@ -62,7 +62,7 @@ final class Tokens {
             source.onRefused(token);
         }
         // A missing permission is seldom the token's fault, so it waits for no turn.
-        if (!isLatest(token) || token != choose() || !source.force(patience, !refusal.isDenied())) {
+        if (!isLatest(token) || !token.equals(choose()) || !source.force(patience, !refusal.isDenied())) {
             return true;
         }
         if (source.kind == Renewable.Kind.PROVIDER) {

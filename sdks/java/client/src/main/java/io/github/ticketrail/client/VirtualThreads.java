@@ -86,6 +86,7 @@ final class VirtualThreads implements Executor {
     }
 
     /** Locks a class of the JDK, because other workers resize the scheduler too, even from other class loaders. */
+    @SuppressWarnings("LockOnNonEnclosingClassLiteral") // Each class loader has its own copy of this class.
     private void resize() {
         synchronized (VirtualThreadSchedulerMXBean.class) {
             int before = scheduler.getParallelism();

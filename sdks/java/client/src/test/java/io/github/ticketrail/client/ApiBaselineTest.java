@@ -1,7 +1,6 @@
 package io.github.ticketrail.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.nio.file.Files;
@@ -12,16 +11,15 @@ import javax.tools.ToolProvider;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
-/** The check against the API of releases fails for what breaks a program, and only for that. */
+/** The record of the API has what a program can depend on, and only that. */
 class ApiBaselineTest {
-    private static final String RELEASED = """
-            public class Api {
+    private static final String SOURCE = """
+            public class Api implements AutoCloseable {
                 public static final int LIMIT = 8;
-                public static class Removed {}
                 public interface Codec { byte[] encode(Object value); }
                 public @interface Step { String lease() default ""; }
                 public java.util.List<String> names() { return null; }
-                public void send(String body) {}
+                void send(String body) {}
                 public void close() {}
                 static class Hidden { public static class Inner {} }
             }""";
@@ -29,60 +27,48 @@ class ApiBaselineTest {
     @TempDir
     Path directory;
 
-    private Path run(int status, Object... arguments) throws IOException, InterruptedException {
-        Path printed = Files.createTempFile(directory, "printed", ".txt");
+    private String run(Object... arguments) throws IOException, InterruptedException {
+        Path printed = directory.resolve("printed.txt");
         List<String> command = Stream.concat(Stream.of("../api-baseline"), Stream.of(arguments).map(String::valueOf)).toList();
         int ended = new ProcessBuilder(command).redirectErrorStream(true).redirectOutput(printed.toFile()).start().waitFor();
-        assertEquals(status, ended, Files.readString(printed));
-        return printed;
+        assertEquals(0, ended, Files.readString(printed));
+        return Files.readString(printed);
     }
 
-    private Path signatures(String source) throws IOException, InterruptedException {
-        Path classes = Files.createTempDirectory(directory, "classes");
-        String file = Files.writeString(classes.resolve("Api.java"), source).toString();
+    @Test
+    void publicTypesAndMembersAreListedInOrder() throws IOException, InterruptedException {
+        String file = Files.writeString(directory.resolve("Api.java"), SOURCE).toString();
         assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, "-proc:none", file));
-        return run(0, "signatures", classes);
+        assertEquals("""
+                Api$Codec: public abstract byte[] encode(Object)
+                Api$Codec: public interface
+                Api$Step: is a java.lang.annotation.Annotation
+                Api$Step: public abstract String lease() default ""
+                Api$Step: public interface
+                Api: is a AutoCloseable
+                Api: public Api()
+                Api: public class
+                Api: public java.util.List<String> names()
+                Api: public static final int LIMIT = 8
+                Api: public void close()
+                """, run("signatures", directory));
     }
 
     @Test
-    void additionsPass() throws IOException, InterruptedException {
-        String grown = RELEASED.replace("class Api {", "class Api implements AutoCloseable { public void send(int body) {}")
-                .replace("Codec {", "Codec { default void flush() {}")
-                .replace("Step {", "Step { int tries() default 1;")
-                .replace("static class Hidden { public static class Inner {} }", "public interface Added { void run(); }");
-        assertEquals("", Files.readString(run(0, "compare", signatures(RELEASED), signatures(grown))));
-    }
-
-    @Test
-    void removalsAndChangesAreNamed() throws IOException, InterruptedException {
-        String broken = RELEASED.replace("public static final int LIMIT = 8;", "")
-                .replace("public static class Removed", "static class Removed")
-                .replace("public void close() {}", "")
-                .replace("send(String", "send(byte[]")
-                .replace("List<String>", "List<Integer>")
-                .replace("Codec {", "Codec { void flush();")
-                .replace("default \"\"", "default \"1s\"");
-        String printed = Files.readString(run(1, "compare", signatures(RELEASED), signatures(broken)));
-        for (String name : List.of("LIMIT = 8", "Api$Removed", "close()", "send(String)", "names()", "flush()", "lease()")) {
-            assertTrue(printed.contains(name), name + " in " + printed);
-        }
-    }
-
-    @Test
-    void aPropertyKeepsItsDefault() throws IOException, InterruptedException {
+    void aPropertyIsListedWithItsTypeAndDefault() throws IOException, InterruptedException {
         String metadata = """
                 {
                   "properties": [
                     {
                       "name": "ticketrail.timeout",
                       "type": "java.time.Duration",
-                      "defaultValue": "%s"
+                      "defaultValue": "30s"
                     }
                   ]
                 }""";
-        Path old = run(0, "properties", Files.writeString(directory.resolve("old.json"), metadata.formatted("30s")));
-        Path now = run(0, "properties", Files.writeString(directory.resolve("new.json"), metadata.formatted("20s")));
-        assertEquals("expected `ticketrail.timeout: default \"30s\"`, but it is gone or has changed\n",
-                Files.readString(run(1, "compare", old, now)));
+        assertEquals("""
+                ticketrail.timeout: default "30s"
+                ticketrail.timeout: type "java.time.Duration"
+                """, run("properties", Files.writeString(directory.resolve("metadata.json"), metadata)));
     }
 }

@@ -39,14 +39,6 @@ class CheckoutTest {
         assertEquals(read("crates/client/src/saga/inbox/after-handler.sql"), Schemas.read("after-handler.sql"));
     }
 
-    /** Applications name them in migrations, whose tools keep a checksum. */
-    @Test
-    void theReleasedResourcesNeverChange() throws IOException {
-        String resources = "sdks/java/client/src/main/resources/io/github/ticketrail/client/";
-        assertEquals(read("cluster-tests/fixtures/schemas/inbox-0.3.0.sql"), read(resources + "postgres.sql"));
-        assertEquals(read("cluster-tests/fixtures/schemas/outbox-0.3.0.sql"), read(resources + "outbox.sql"));
-    }
-
     @Test
     void theVersionIsThatOfTheWorkspace() throws IOException {
         String version = found("(?m)^version = \"(.*)\"", "Cargo.toml").get(0);

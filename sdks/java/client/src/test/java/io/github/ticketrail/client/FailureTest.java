@@ -46,7 +46,7 @@ class FailureTest {
     @BeforeEach
     void listen() {
         LOGGER.setFilter(record -> {
-            if (record.getLevel() == Level.WARNING && record.getMessage().contains(" message_id=m-1")) {
+            if (record.getLevel().equals(Level.WARNING) && record.getMessage().contains(" message_id=m-1")) {
                 warnings.add(record.getMessage());
             }
             return false;

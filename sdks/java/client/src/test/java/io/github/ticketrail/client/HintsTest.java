@@ -19,7 +19,6 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.Semaphore;
@@ -145,19 +144,18 @@ class HintsTest {
 
     @Test
     void aServerThatShowsNoIdGetsNoRequest() {
-        FakeNode old = node(0, Map.of());
-        sendUntilWarnedOf(old, queue(builder(follower(old))));
-        assertOnlyProbed(old);
+        FakeNode stranger = node(0, Map.of());
+        sendUntilWarnedOf(stranger, queue(builder(follower(stranger))));
+        assertOnlyProbed(stranger);
     }
 
     @Test
-    void aHintWithoutAnIdLeadsOnlyToAGivenAddress() {
+    void aHintWithoutAnIdIsIgnored() {
         FakeNode leader = leader(OURS);
-        FakeNode old = node(0, Map.of("ticketrail-leader", leader.address));
-        sendMany(queue(builder(old)));
-        assertEquals(List.of(), methods(leader));
-        sendUntilAt(leader, queue(builder(old, leader)));
-        assertEquals(List.of("Enqueue"), methods(leader));
+        FakeNode follower = node(0, Map.of("ticketrail-leader", leader.address));
+        sendMany(queue(builder(follower)));
+        sendMany(queue(builder(follower, leader)));
+        assertFalse(methods(leader).contains("Enqueue") || methods(leader).contains("Check"), methods(leader).toString());
     }
 
     @Test
@@ -255,7 +253,7 @@ class HintsTest {
     private static void whileTheCommonPoolIsBusy(Runnable test) {
         int size = ForkJoinPool.getCommonPoolParallelism();
         Semaphore gate = new Semaphore(0);
-        IntStream.range(0, size).forEach(_ -> CompletableFuture.runAsync(gate::acquireUninterruptibly));
+        IntStream.range(0, size).forEach(_ -> ForkJoinPool.commonPool().execute(gate::acquireUninterruptibly));
         try {
             Poll.until("a busy common pool", () -> gate.getQueueLength() == size);
             test.run();

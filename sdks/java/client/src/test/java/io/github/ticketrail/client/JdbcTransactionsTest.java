@@ -7,12 +7,15 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.ticketrail.client.testing.Outcome;
 import io.github.ticketrail.client.testing.TestTask;
+import java.nio.file.Files;
+import java.nio.file.Path;
 import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Savepoint;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.UUID;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -30,7 +33,7 @@ import org.postgresql.ds.PGSimpleDataSource;
 class JdbcTransactionsTest {
     enum Kind { MARKED, STEP, UNDO }
 
-    private interface Work {
+    private interface SqlHandler {
         Object run(List<String> body, Connection db) throws Exception;
     }
 
@@ -66,7 +69,7 @@ class JdbcTransactionsTest {
         return pool;
     }
 
-    private Outcome run(Kind kind, DataSource pool, Work work) {
+    private Outcome run(Kind kind, DataSource pool, SqlHandler work) {
         String id = UUID.randomUUID().toString();
         TestTask task = TestTask.of(List.of("mug")).id(id);
         PostgresInbox inbox = PostgresInbox.of(pool);
@@ -104,7 +107,7 @@ class JdbcTransactionsTest {
     @EnumSource
     void aTableLockThatIsYoungerThanTheSnapshotIsRefused(Kind kind) throws SQLException {
         DataSource repeatable = with("default_transaction_isolation=repeatable read");
-        Work locking = (body, db) -> sql(db, "LOCK TABLE seats") + sell(db);
+        SqlHandler locking = (body, db) -> sql(db, "LOCK TABLE seats") + sell(db);
         Outcome outcome = run(kind, repeatable, locking);
         assertEquals(List.of(Outcome.Verdict.RETRY, "25001"), List.of(outcome.verdict(), outcome.code()));
         assertTrue(outcome.text().contains("expected no LOCK TABLE"), outcome.text());
@@ -154,7 +157,7 @@ class JdbcTransactionsTest {
     @Test
     void anInstallHidesNoInboxAndLeavesOneThatIsInUseAsItIs() throws Exception {
         DataSource old = Postgres.create("upgraded");
-        sql(old, Schemas.read("postgres.sql") + "; CREATE SCHEMA app");
+        sql(old, Files.readString(Path.of("../../../cluster-tests/fixtures/schemas/inbox-0.3.0.sql")) + "; CREATE SCHEMA app");
         PGSimpleDataSource pool = new PGSimpleDataSource();
         pool.setUrl(Postgres.url("upgraded"));
         pool.setOptions("-c search_path=app,public -c lock_timeout=100ms");
@@ -192,7 +195,7 @@ class JdbcTransactionsTest {
     @Test
     void serializationFailuresCountAfterTwentyRunsOrTheTimeout() {
         AtomicInteger runs = new AtomicInteger();
-        Work conflict = (body, db) -> runs.incrementAndGet() + sql(db, CONFLICT);
+        SqlHandler conflict = (body, db) -> runs.incrementAndGet() + sql(db, CONFLICT);
         Outcome outcome = run(Kind.STEP, database, conflict);
         assertEquals(List.of(Outcome.Verdict.RETRY, "40001", 20), List.of(outcome.verdict(), outcome.code(), runs.getAndSet(0)));
 
@@ -246,7 +249,7 @@ class JdbcTransactionsTest {
     @ParameterizedTest
     @EnumSource
     void aRowBelongsToTheDatabaseOfItsConnection(Kind kind) throws Exception {
-        DataSource billing = Postgres.create("billing_" + kind.ordinal());
+        DataSource billing = Postgres.create("billing_" + kind.name().toLowerCase(Locale.ROOT));
         Outbox.install(billing);
         run(kind, database, (body, db) -> {
             try (Connection other = billing.getConnection()) {

@@ -59,7 +59,7 @@ final class Postgres {
     }
 
     private static void start() throws Exception {
-        try (ServerSocket free = new ServerSocket(0, 1, InetAddress.getByName("127.0.0.1"))) {
+        try (ServerSocket free = new ServerSocket(0, 1, InetAddress.ofLiteral("127.0.0.1"))) {
             port = free.getLocalPort();
         }
         directory = Files.createTempDirectory("ticketrail-postgres-");

@@ -7,7 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 import com.google.protobuf.ByteString;
 import io.github.ticketrail.v1.Delivery;
 import io.github.ticketrail.v1.EnqueueRequest;
-import io.github.ticketrail.v1.GetClusterResponse;
+import io.github.ticketrail.v1.GetSagaRequest;
 import io.github.ticketrail.v1.GetSagaResponse;
 import io.github.ticketrail.v1.ItemError;
 import io.github.ticketrail.v1.ReceiveRequest;
@@ -17,7 +17,6 @@ import io.github.ticketrail.v1.SettleRequest;
 import io.github.ticketrail.v1.SettleResponse;
 import io.github.ticketrail.v1.SettleResult;
 import io.github.ticketrail.v1.Settlement;
-import io.github.ticketrail.v1.StartSagaResponse;
 import io.grpc.Status;
 import java.io.IOException;
 import java.net.InetAddress;
@@ -71,7 +70,7 @@ class ProtocolTest {
 
     @Test
     void aPortThatSpeaksNoGrpcGetsNoRequest() throws IOException {
-        try (ServerSocket mute = new ServerSocket(0, 5, InetAddress.getByName("127.0.0.1"));
+        try (ServerSocket mute = new ServerSocket(0, 5, InetAddress.ofLiteral("127.0.0.1"));
                 TicketrailClient client = TicketrailClient.builder().environment(Map.of())
                         .addresses("127.0.0.1:" + mute.getLocalPort()).timeout(Duration.ofMillis(200)).build()) {
             assertThrows(UnavailableException.class, () -> client.queue("q").send("a"));
@@ -80,7 +79,7 @@ class ProtocolTest {
 
     @Test
     void theErrorForAnUnreachableClusterNamesEveryAddress() throws IOException {
-        try (ServerSocket mute = new ServerSocket(0, 5, InetAddress.getByName("127.0.0.1"))) {
+        try (ServerSocket mute = new ServerSocket(0, 5, InetAddress.ofLiteral("127.0.0.1"))) {
             List<String> addresses = List.of("127.0.0.1:" + mute.getLocalPort(), "localhost:" + mute.getLocalPort());
             try (TicketrailClient client = TicketrailClient.builder().environment(Map.of())
                     .addresses(addresses).timeout(Duration.ofMillis(200)).build()) {
@@ -91,28 +90,28 @@ class ProtocolTest {
     }
 
     @Test
-    void anOlderClusterGetsNoStartThatItWouldChange() {
-        node.on("GetCluster", request -> GetClusterResponse.newBuilder().setEntryFormat(9).build());
+    void aWaitReadsAgainUntilItsThreadIsInterrupted() {
+        Thread caller = Thread.currentThread();
+        AtomicInteger reads = new AtomicInteger();
         node.on("GetSaga", request -> {
-            throw FakeNode.refusal(Status.NOT_FOUND, "SAGA_NOT_FOUND");
+            if (reads.incrementAndGet() < 3) {
+                return GetSagaResponse.getDefaultInstance();
+            }
+            caller.interrupt();
+            return null;
         });
-        node.on("StartSaga", request -> StartSagaResponse.newBuilder().setAlreadyStarted(true).build());
-        Saga sagas = node.client.saga("order");
-        assertTrue(sagas.start("o-1", "a", StartOptions.create().header("traceparent", "t")).isAlreadyStarted());
-        StartOptions urgent = StartOptions.create().priority(9);
-        assertEquals("UPGRADING", assertThrows(RefusedException.class, () -> sagas.start("o-1", "a", urgent)).reason());
-        assertThrows(RefusedException.class, () -> node.client.commit(Commit.create().start("order", "o-1", "a", urgent)));
+        assertThrows(UnavailableException.class, () -> node.client.saga("order").await("o-1", Duration.ofHours(1)));
+        assertTrue(Thread.interrupted());
+        assertEquals(3, reads.get());
     }
 
     @Test
-    void aWaitDoesNotSpinOnAServerThatAnswersAtOnce() {
-        AtomicInteger reads = new AtomicInteger();
+    void aWaitIsEmptyOnceItsTimeIsOver() {
         node.on("GetSaga", request -> {
-            reads.incrementAndGet();
+            Time.sleep(Wire.nanos(GetSagaRequest.parseFrom(request).getWait()));
             return GetSagaResponse.getDefaultInstance();
         });
         assertEquals(Optional.empty(), node.client.saga("order").await("o-1", Duration.ofMillis(400)));
-        assertTrue(reads.get() <= 6, reads + " reads");
     }
 
     private void deliver(String... bodies) {
@@ -145,9 +144,6 @@ class ProtocolTest {
             List<Settlement> batch = SettleRequest.parseFrom(request).getSettlementsList();
             SettleResponse.Builder reply = SettleResponse.newBuilder();
             for (Settlement one : batch) {
-                if (one.getReject().getNoEffect()) {
-                    throw FakeNode.refusal(Status.UNAVAILABLE, "UPGRADING");
-                }
                 if (one.hasAck() && one.getLeaseToken().toStringUtf8().equals("bad")) {
                     throw FakeNode.refusal(Status.INVALID_ARGUMENT, "INVALID");
                 }

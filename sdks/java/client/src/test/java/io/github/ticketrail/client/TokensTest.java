@@ -29,18 +29,18 @@ import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 
-/** A token supplier whose provider hangs, is late or changes its keys. */
+/** A token provider that hangs, is late or changes its keys. */
 @Timeout(value = 120, threadMode = Timeout.ThreadMode.SEPARATE_THREAD)
 class TokensTest {
     private final FakeNode node = new FakeNode();
     private final List<String> seen = new CopyOnWriteArrayList<>();
     private final Map<String, String> reasons = new ConcurrentHashMap<>();
-    /** Denies the next refused receive, as a node of 0.3.0 does when a token expires. */
+    /** Denies the next refused receive, as a node does when its token is revoked. */
     private final AtomicBoolean denies = new AtomicBoolean();
     private final Semaphore ended = new Semaphore(0);
     private volatile String token = "old";
     private final TicketrailClient client =
-            TicketrailClient.builder().environment(Map.of()).addresses(node.address).tokenSupplier(this::fetch).build();
+            TicketrailClient.builder().environment(Map.of()).addresses(node.address).tokenProvider(request -> fetch()).build();
 
     @BeforeEach
     void answer() {
@@ -94,7 +94,7 @@ class TokensTest {
     }
 
     @Test
-    void aSupplierThatHangsHoldsUpNoCall() {
+    void aProviderThatHangsHoldsUpNoCall() {
         token = "hang";
         sendUntil("hangs");
         client.queue("q").send("a");
@@ -119,7 +119,7 @@ class TokensTest {
     }
 
     @Test
-    void thePreviousTokenServesWhileAKeyIsUnpublishedAndTheSupplierHangs() {
+    void thePreviousTokenServesWhileAKeyIsUnpublishedAndTheProviderHangs() {
         sendUntil("Enqueue old OK");
         reasons.put("unpublished", "UNAUTHENTICATED");
         token = "unpublished";

@@ -48,7 +48,7 @@ import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** A worker's leases, threads and merged calls. The node refuses each request that has the message "bad", or a delay of 7 s. */
+/** A worker's leases, threads and merged calls. The node refuses each request that has the message "bad". */
 @Timeout(90)
 class WorkerTest {
     private static final Logger LOGGER = Logger.getLogger("io.github.ticketrail.client");
@@ -78,8 +78,6 @@ class WorkerTest {
             List<Settlement> all = SettleRequest.parseFrom(bytes).getSettlementsList();
             if (all.stream().anyMatch(one -> one.getLeaseToken().toStringUtf8().equals(bad))) {
                 throw FakeNode.refusal(Status.RESOURCE_EXHAUSTED.withDescription("the disk is full"), "DISK_LOW");
-            } else if (all.stream().anyMatch(one -> one.getUnavailable().getDelay().getSeconds() == 7)) {
-                throw FakeNode.refusal(Status.UNAVAILABLE, "UPGRADING");
             }
             all.forEach(one -> settled.put(one.getLeaseToken().toStringUtf8(), one));
             return SettleResponse.newBuilder().addAllResults(all.stream().map(one -> SettleResult.getDefaultInstance()).toList()).build();
@@ -127,7 +125,7 @@ class WorkerTest {
     @ValueSource(booleans = {false, true})
     void onlyACountedLeaseOutlastsTheTimeout(boolean returnsFuture) {
         ready.add(delivery("counted", LONG).setLeaseCounted(true).build());
-        ready.add(delivery("of an older server", LONG).setLimited(true).build());
+        ready.add(delivery("of a dependency", LONG).setLimited(true).setLeaseCounted(true).build());
         ready.add(delivery("rate only", LONG).setLimited(true).setOwnLimitsOnly(true).setLeaseCounted(false).build());
         worker((body, task) -> returnsFuture ? end : end.join()).timeout(Duration.ofSeconds(1)).start();
         assertEquals("TIMEOUT", settlement("rate only").getRetry().getCode());
@@ -135,7 +133,7 @@ class WorkerTest {
         assertEquals(Set.of("rate only"), settled.keySet());
         end.complete("late");
         assertEquals("TIMEOUT", settlement("counted").getRetry().getCode());
-        assertTrue(settlement("of an older server").hasUnavailable());
+        assertTrue(settlement("of a dependency").hasUnavailable());
     }
 
     @Test
@@ -231,12 +229,11 @@ class WorkerTest {
     }
 
     @Test
-    void theDelayOfAHoldIsClampedAndAnOlderClusterGetsNone() {
-        Stream.of("7", "30", "999999999").forEach(id -> ready.add(delivery(id, LONG).build()));
+    void theDelayOfAHoldIsClamped() {
+        Stream.of("30", "999999999").forEach(id -> ready.add(delivery(id, LONG).build()));
         worker((body, task) -> TaskException.unavailable("429", Duration.ofSeconds(Long.parseLong(body)))).start();
         assertEquals(30, settlement("30").getUnavailable().getDelay().getSeconds());
         assertEquals(Wire.duration(Duration.ofDays(366)), settlement("999999999").getUnavailable().getDelay());
-        assertTrue(settlement("7").hasUnavailable());
     }
 
     @Test
@@ -279,7 +276,8 @@ class WorkerTest {
         Map<Thread, Boolean> isClean = new ConcurrentHashMap<>();
         Stream.of("a", "b").forEach(id -> ready.add(delivery(id, LONG).build()));
         Worker.Builder worker = worker((body, task) ->
-                isClean.put(Thread.currentThread(), user.get() == null && Thread.currentThread().getContextClassLoader() == loader));
+                isClean.put(Thread.currentThread(),
+                        user.get() == null && loader.equals(Thread.currentThread().getContextClassLoader())));
         Thread starter = new Thread(() -> {
             user.set("ada");
             (hasFactory ? worker.threadFactory(Thread::new) : worker).concurrency(1).start();
@@ -408,15 +406,10 @@ class WorkerTest {
         assertEquals(isCounted, job.takeExtension() != null);
     }
 
-    @ParameterizedTest
-    @ValueSource(booleans = {false, true})
-    void aRefusalIsFinalWithoutALimitOrFromAnOlderServer(boolean isCounted) {
-        Job job = new Job(step(SHORT, isCounted), node.client.wire, System.nanoTime() - SHORT.toNanos());
-        for (boolean isOverdue : isCounted ? List.of(false, true) : List.of(false)) {
-            Extension extension = job.takeExtension().build();
-            assertEquals(isOverdue, extension.getOverdue());
-            job.refusedBySaga(extension);
-        }
+    @Test
+    void aRefusalIsFinalForALeaseThatIsNotCounted() {
+        Job job = new Job(step(SHORT, false), node.client.wire, System.nanoTime() - SHORT.toNanos());
+        job.refusedBySaga();
         assertNull(job.takeExtension());
         assertTrue(job.conclude(Verdict.DONE) && job.settlement().hasAck());
     }

@@ -71,7 +71,7 @@ public final class Driver {
             case "send_many" -> sendMany(command, reply.putArray("results"));
             case "commit" -> client.commit(Json.commit(command));
             case "signal" -> saga(command).signal(id, command.get("step").asText(), Json.value(command, "output"));
-            case "cancel" -> cancelled(reply, saga(command).cancelWithResult(id, command.get("reason").asText()));
+            case "cancel" -> cancelled(reply, saga(command).cancel(id, command.get("reason").asText()));
             case "wait" -> saga(command).await(id, Json.millis(command.get("timeout_ms"))).ifPresent(saga -> ended(reply, saga));
             case "work" -> work(command);
             case "participate" -> participate(command);
@@ -92,16 +92,16 @@ public final class Driver {
 
     /** Reads a send, a publish or a start once, so that it can be made many times. */
     private Supplier<ObjectNode> prepare(JsonNode command) {
-        switch (command.path("do").asText()) {
+        return switch (command.path("do").asText()) {
             case "send" -> {
                 Queue queue = client.queue(command.get("queue").asText());
                 Message message = Json.message(command.get("message"));
-                return () -> sent(Json.object(), queue.send(message));
+                yield () -> sent(Json.object(), queue.send(message));
             }
             case "publish" -> {
                 Topic topic = client.topic(command.get("topic").asText());
                 Event event = Json.event(command.get("event"));
-                return () -> {
+                yield () -> {
                     topic.publish(event);
                     return Json.object();
                 };
@@ -110,10 +110,10 @@ public final class Driver {
                 Saga saga = saga(command);
                 String id = command.path("id").asText();
                 StartOptions options = Json.start(command);
-                return () -> Json.object().put("already_started", saga.start(id, command.get("input"), options).isAlreadyStarted());
+                yield () -> Json.object().put("already_started", saga.start(id, command.get("input"), options).isAlreadyStarted());
             }
             default -> throw new IllegalArgumentException("expected send, publish or start, but got " + command);
-        }
+        };
     }
 
     private void connect(JsonNode command) {
@@ -121,7 +121,7 @@ public final class Driver {
         TicketrailClient.Builder builder = TicketrailClient.builder().addresses(addresses);
         Json.with(command, "namespace", value -> builder.namespace(value.asText()));
         Json.with(command, "token", value -> builder.token(value.asText()));
-        Json.with(command, "token_function", value -> builder.tokenSupplier(() -> askForToken(Path.of(value.asText()))));
+        Json.with(command, "token_function", value -> builder.tokenProvider(request -> askForToken(Path.of(value.asText()))));
         Json.with(command, "token_provider", value -> builder.tokenProvider(request -> {
             if (request.refused().orElse("").equals(cachedToken)) {
                 cachedToken = askForToken(Path.of(value.asText()));
@@ -140,9 +140,10 @@ public final class Driver {
     private static String askForToken(Path file) {
         Json.print(Json.object().put("event", "token_asked"));
         try {
-            String token;
-            while ((token = Files.readString(file).strip()).equals("hang")) {
+            String token = Files.readString(file).strip();
+            while (token.equals("hang")) {
                 LockSupport.parkNanos(Duration.ofMillis(10).toNanos());
+                token = Files.readString(file).strip();
             }
             if (token.isEmpty()) {
                 throw new IOException("the provider is down");
@@ -239,6 +240,7 @@ public final class Driver {
         return inbox;
     }
 
+    @SuppressWarnings("FutureReturnValueIgnored") // The action prints the failure.
     private void start(JsonNode command, WorkerBuilder<?> worker) {
         Json.with(command, "concurrency", value -> worker.concurrency(value.asInt()));
         Json.with(command, "lease_ms", value -> worker.lease(Json.millis(value)));

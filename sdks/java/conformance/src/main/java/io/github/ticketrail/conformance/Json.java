@@ -98,7 +98,7 @@ final class Json {
         if (!command.hasNonNull("traceparent")) {
             return call.call();
         }
-        String[] parts = command.get("traceparent").asText().split("-");
+        String[] parts = command.get("traceparent").asText().split("-", -1);
         SpanContext span = SpanContext.create(parts[1], parts[2], TraceFlags.fromHex(parts[3], 0), TraceState.getDefault());
         return Context.current().with(Span.wrap(span)).wrap(call).call();
     }

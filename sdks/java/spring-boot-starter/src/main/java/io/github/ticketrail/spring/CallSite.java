@@ -30,6 +30,7 @@ record CallSite(@Nullable TransactionStatus method, long templates) {
                 .count()));
     }
 
+    @SuppressWarnings("ReferenceEquality") // Two calls of one method differ only in their identity.
     boolean isInTemplateSince(CallSite earlier) {
         return templates > (method == earlier.method ? earlier.templates : 0);
     }

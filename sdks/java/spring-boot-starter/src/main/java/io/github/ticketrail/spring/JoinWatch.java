@@ -55,6 +55,7 @@ final class JoinWatch implements SmartInstantiationAwareBeanPostProcessor {
 
     /** This comes before the proxies and the spies that wrap a bean. One that has come even earlier stays. */
     @Override
+    @SuppressWarnings("ReferenceEquality") // Another post-processor may have replaced the bean.
     public Object postProcessBeforeInitialization(Object bean, String name) {
         return bean instanceof PlatformTransactionManager manager && unshared.remove(name) == bean ? watching(manager) : bean;
     }

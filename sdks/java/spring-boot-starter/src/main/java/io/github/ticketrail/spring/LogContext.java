@@ -18,7 +18,7 @@ final class LogContext implements Hook {
     }
 
     static @Nullable Object around(Task task, Callable<@Nullable Object> work) throws Exception {
-        String[] trace = task.headers().getOrDefault("traceparent", "").split("-");
+        String[] trace = task.headers().getOrDefault("traceparent", "").split("-", -1);
         Map<String, @Nullable String> before = new HashMap<>();
         before.put("message_id", set("message_id", task.id()));
         task.saga().ifPresent(saga -> before.put("saga_id", set("saga_id", saga.sagaId())));

@@ -53,11 +53,11 @@ final class PoolLimits {
     }
 
     void applyTo(Collection<WorkerBuilder<?>> workers) {
-        Map<DataSource, List<WorkerBuilder<?>>> byPool = new IdentityHashMap<>();
+        IdentityHashMap<DataSource, List<WorkerBuilder<?>>> byPool = new IdentityHashMap<>();
         for (WorkerBuilder<?> worker : workers) {
             DataSource pool = poolOf(worker);
             if (pool != null) {
-                byPool.computeIfAbsent(pool, unused -> new ArrayList<>()).add(worker);
+                byPool.computeIfAbsent(pool, _ -> new ArrayList<>()).add(worker);
             }
         }
         byPool.forEach(this::limit);

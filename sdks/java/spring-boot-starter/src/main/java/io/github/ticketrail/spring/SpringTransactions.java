@@ -111,6 +111,7 @@ public final class SpringTransactions implements Transactions, Flushable {
     }
 
     /** Whether the methods of that manager join these transactions. */
+    @SuppressWarnings("ReferenceEquality") // Two pools or managers may be equal without sharing a transaction.
     boolean isJoinedBy(@Nullable TransactionManager other) {
         return other == manager || (other instanceof ResourceTransactionManager its && manager instanceof ResourceTransactionManager own
                 && its.getResourceFactory() == own.getResourceFactory());
@@ -139,6 +140,7 @@ public final class SpringTransactions implements Transactions, Flushable {
     }
 
     /** Those whose transaction a method on this thread would join; null if the inbox has none open, or that is suspended. */
+    @SuppressWarnings("ReferenceEquality") // Each transaction has a holder of its own.
     private static @Nullable SpringTransactions running() {
         Running running = RUNNING.get();
         boolean isBound = running != null && running.holder == TransactionSynchronizationManager.getResource(running.transactions.database);

@@ -24,6 +24,7 @@ import org.springframework.util.ClassUtils;
  * reports the transaction as active and lets methods join it, though nothing commits their changes. Nor does it say which
  * transaction is the innermost: one of another database leaves the connection of the outer one bound to the thread.
  */
+@SuppressWarnings("ReferenceEquality") // Transactions, calls and resources are told apart by their identity.
 final class TransactionWatch implements TransactionExecutionListener {
     private static final TransactionWatch LISTENER = new TransactionWatch();
     private static final ThreadLocal<@Nullable Watched> INNERMOST = new ThreadLocal<>();

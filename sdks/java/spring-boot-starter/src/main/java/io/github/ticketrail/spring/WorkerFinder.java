@@ -210,7 +210,7 @@ final class WorkerFinder {
     }
 
     private Participant participant(Site site, String queue, Options options) {
-        SagaQueue served = sagaQueues.computeIfAbsent(queue, unused -> {
+        SagaQueue served = sagaQueues.computeIfAbsent(queue, _ -> {
             Inbox inbox = context.getBeanProvider(Inbox.class).getIfAvailable(() -> {
                 throw new IllegalStateException("expected an inbox for sagas, but there is no database; " + NO_INBOX);
             });

@@ -92,6 +92,7 @@ final class WorkerLifecycle implements SmartInitializingSingleton, SmartLifecycl
         }
     }
 
+    @SuppressWarnings("FutureReturnValueIgnored") // The action handles the failure.
     private Worker startWorker(String name) {
         Worker worker = builders.get(name).start();
         worker.ended().whenComplete((none, failure) -> {
@@ -179,6 +180,7 @@ final class WorkerLifecycle implements SmartInitializingSingleton, SmartLifecycl
      * Readiness follows the runners and the listeners of ApplicationReadyEvent. A close is announced before any lifecycle bean stops,
      * and this listener hears it first.
      */
+    @SuppressWarnings("ReferenceEquality") // Child contexts publish their events here too.
     private final class Events implements ApplicationListener<ApplicationEvent>, Ordered {
         @Override
         public void onApplicationEvent(ApplicationEvent event) {

@@ -19,6 +19,7 @@ import java.sql.Connection;
 import java.sql.SQLException;
 import java.sql.Statement;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.NoSuchElementException;
 import java.util.concurrent.CountDownLatch;
@@ -117,8 +118,8 @@ class AttributesTest {
         @TicketrailListener(value = "${q}.template", inTransaction = true)
         String byTemplate(String words) {
             TransactionTemplate template = new TransactionTemplate(manager);
-            template.setPropagationBehaviorName("PROPAGATION_" + words.split(" ")[0]);
-            template.setIsolationLevelName("ISOLATION_" + words.split(" ")[1]);
+            template.setPropagationBehaviorName("PROPAGATION_" + words.split(" ", -1)[0]);
+            template.setIsolationLevelName("ISOLATION_" + words.split(" ", -1)[1]);
             return template.execute(status -> seats.sell());
         }
 
@@ -209,7 +210,7 @@ class AttributesTest {
 
     @TestInstance(TestInstance.Lifecycle.PER_CLASS)
     abstract static class Table {
-        final String name = "attributes_" + getClass().getSimpleName().toLowerCase();
+        final String name = "attributes_" + getClass().getSimpleName().toLowerCase(Locale.ROOT);
         final HikariDataSource database = new HikariDataSource();
         final AnnotationConfigApplicationContext context = new AnnotationConfigApplicationContext();
         PlatformTransactionManager manager;

@@ -134,8 +134,7 @@ class ClientTest {
                 .withBean(OpenTelemetry.class, otel::getOpenTelemetry)
                 .run(context -> {
                     Span checkout = otel.getOpenTelemetry().getTracer("shop").spanBuilder("checkout").startSpan();
-                    Scope scope = checkout.makeCurrent();
-                    try (scope) {
+                    try (Scope _ = checkout.makeCurrent()) {
                         context.getBean(TicketrailClient.class).queue("traced").send(new Order("bay", Map.of()));
                     }
                     eventually().untilAsserted(() -> assertThat(otel.getSpans()).anySatisfy(span -> {

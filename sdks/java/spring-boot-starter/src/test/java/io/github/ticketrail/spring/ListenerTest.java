@@ -31,6 +31,7 @@ class ListenerTest {
         }
 
         @TicketrailListener("served")
+        @SuppressWarnings("UnusedMethod") // The starter calls it.
         private void serve(String from) {
             seen.add(from);
         }

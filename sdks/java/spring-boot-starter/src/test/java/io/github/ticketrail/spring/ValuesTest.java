@@ -304,9 +304,9 @@ class ValuesTest {
 
         @Test
         void aLongFractionWithoutATypeIsADouble() {
-            reads("{'net':16.7983193277310924}", Map.class, Map.of("net", 16.7983193277310924));
-            reads("{'note':16.7983193277310924,'cents':1,'type':'refund'}", Payment.class, new Refund(1, null, 16.7983193277310924));
-            writes(Map.of("net", 16.7983193277310924), "{'net':16.798319327731093}");
+            reads("{'net':16.7983193277310924}", Map.class, Map.of("net", 16.798319327731093));
+            reads("{'note':16.7983193277310924,'cents':1,'type':'refund'}", Payment.class, new Refund(1, null, 16.798319327731093));
+            writes(Map.of("net", 16.798319327731093), "{'net':16.798319327731093}");
             roundTrip("[1E+400]", Object.class, List.of(new BigDecimal("1E+400")));
         }
 

@@ -22,6 +22,7 @@ public final class StartingWorkers {
     }
 
     /** Forgets a worker that has sent a receive, or that will send none. */
+    @SuppressWarnings("ReferenceEquality") // A worker is known by its identity.
     public static void remove(Object worker) {
         synchronized (ENTRIES) {
             // No iterator or lambda: a worker must be able to end on a full heap.

@@ -93,12 +93,7 @@ public final class TestServer implements AutoCloseable {
         Path directory = unchecked(() -> Files.createTempDirectory("ticketrail-test-"));
         Process process = null;
         try {
-            String version = run(directory, Map.of(), PATIENCE, "--version").strip();
-            boolean isOld = version.startsWith("rail 0.1.") || version.startsWith("rail 0.2.");
-            if (isOld && !relay.isEmpty()) {
-                throw new IllegalStateException("expected rail 0.3.0 or later for a database, but it is " + version);
-            }
-            List<String> serve = new ArrayList<>(isOld ? List.of("serve") : List.of("dev", "--for-tests"));
+            List<String> serve = new ArrayList<>(List.of("dev", "--for-tests"));
             serve.addAll(relay);
             serve.addAll(List.of("--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none",
                     "--disk-low-bytes", "64MiB", "--disk-critical-bytes", "0", "--ballast-bytes", "0",
@@ -257,6 +252,7 @@ public final class TestServer implements AutoCloseable {
         return new String(unchecked(() -> Files.readAllBytes(file)), StandardCharsets.UTF_8);
     }
 
+    @SuppressWarnings("StreamResourceLeak") // The lambda returns the stream to the try that closes it.
     private static void delete(Path directory) {
         if (Files.exists(directory)) {
             try (Stream<Path> files = unchecked(() -> Files.walk(directory))) {
