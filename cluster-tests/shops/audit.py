@@ -1,7 +1,5 @@
 """Compares what the customers were told with what the database, the cluster and the status pages say at the end."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass

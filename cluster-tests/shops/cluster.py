@@ -1,7 +1,5 @@
 """Three nodes, and relays that send to them."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The load: customers who check out and pick up, and remember each answer."""
 
-from __future__ import annotations
-
 import contextlib
 import enum
 import random

@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """Measures the time from an outbox row's commit to its handler, and what the relay costs the commits of the application."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """A fresh PostgreSQL, as Debian's package `postgresql` installs it."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

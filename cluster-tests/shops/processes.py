@@ -1,7 +1,5 @@
 """Programs on loopback: their ports, their logs and their ends."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import json

@@ -1,7 +1,5 @@
 """One shop with all that it needs: a database, a cluster, two relays, its web process and two workers."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from pathlib import Path

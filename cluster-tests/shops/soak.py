@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """Runs each shop under load while its processes are killed, and audits that every committed order took effect once."""
 
-from __future__ import annotations
-
 import argparse
 import random
 import shutil

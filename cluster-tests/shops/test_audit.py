@@ -1,7 +1,5 @@
 """The audit accepts correct books, and notices each way in which they can be wrong."""
 
-from __future__ import annotations
-
 import unittest
 
 from audit import STOCK, Books, Page, Unsent, audit
