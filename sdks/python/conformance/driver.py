@@ -331,7 +331,7 @@ class Driver:
         if c.get("token_provider"):
             options["token_provider"] = caching_provider(Path(c["token_provider"]))
         if c.get("token_function"):
-            options["token_function"] = lambda: ask_for_token(Path(c["token_function"]))
+            options["token_provider"] = lambda _: ask_for_token(Path(c["token_function"]))
         Driver.client = kind(c["addresses"], hooks=hooks, **options)
 
     async def send(self, c: Json) -> Json:

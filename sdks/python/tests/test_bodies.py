@@ -1,3 +1,4 @@
+# The annotations in this file must be strings, as they are in a program with this import.
 from __future__ import annotations
 
 import enum

@@ -8,6 +8,7 @@ import ticketrail_client
 from support import ROOT
 from ticketrail_client import Client, Commit, MemoryInbox, Message, RefusedError, Sent, UnavailableError
 from ticketrail_client.postgres import SCHEMA
+from ticketrail_client.testing import Server
 
 
 def test_the_versions_and_the_table_are_those_of_the_workspace():
@@ -65,6 +66,11 @@ def test_settings_come_from_the_environment(monkeypatch, tmp_path):
     settings = Client()._core.settings
     assert (settings.addresses, settings.namespace, settings.token.get()) == ([("a", 50_000), ("::1", 7)], "shop", "abc")
     assert settings.tls is not None
+
+
+def test_an_unknown_keyword_of_a_client_is_refused(server: Server) -> None:
+    with pytest.raises(TypeError, match=r"token_provider.*but got 'get_token'"):
+        server.client(get_token=lambda: "secret")
 
 
 def test_mistakes_with_workers_are_refused_at_once(client):

@@ -23,7 +23,7 @@ WRONG_CLUSTER = _pb.RpcStatus(details=[_pb.RpcDetail(type_url="/google.rpc.Error
 
 
 class Node:
-    """Answers each send with its name, and records all that it gets. Without a `cluster`, it is a server of 0.2.0."""
+    """Answers each send with its name, and records all that it gets. Without a `cluster`, it shows no id."""
 
     def __init__(self, name: str, cluster: str, leader: Node | None = None, delay: float = 0) -> None:
         self.name, self.cluster, self.leader, self.delay = name, cluster, leader, delay
@@ -139,14 +139,11 @@ def test_another_cluster_gets_only_a_probe(start: Start, caplog: pytest.LogCaptu
     assert warning.endswith(f"expected the cluster id aa, but found {printed}")
 
 
-def test_a_hint_without_an_id_leads_only_to_configured_addresses(start: Start) -> None:
-    leader = start("leader", "")
+def test_a_hint_without_an_id_is_ignored(start: Start) -> None:
+    leader = start("leader", "aa")
     follower = start("follower", "", leader)
-    assert answering(client_of(follower)) == {"follower"}
+    assert answering(client_of(follower)) == answering(client_of(follower, leader)) == {"follower"}
     assert not leader.connections
-    client = client_of(follower, leader)
-    assert [send(client), send(client)] == ["follower", "leader"]
-    assert leader.got() == ["EnqueueRequest Bearer t"]
 
 
 def test_a_probe_holds_for_one_connection(start: Start, caplog: pytest.LogCaptureFixture) -> None:
@@ -207,8 +204,8 @@ def test_a_silent_node_is_left_for_a_follower_if_the_hint_leads_elsewhere(start:
 
 
 def test_a_slow_leader_under_another_address_gets_time_to_answer(start: Start) -> None:
-    follower = start("follower", "", start("unknown", ""), delay=1.5)
-    assert send(client_of(start("leader", "", delay=1.5), follower)) in ("leader", "follower")
+    follower = start("follower", "aa", start("unknown", "bb"), delay=1.5)
+    assert send(client_of(start("leader", "aa", delay=1.5), follower)) in ("leader", "follower")
 
 
 def test_a_client_can_follow_no_hints(start: Start) -> None:

@@ -20,16 +20,16 @@ HOUR = 3_600
 
 
 def delivery(*, lease: int = HOUR, counted: bool = True, in_saga: bool = True) -> _pb.Delivery:
-    saga = {"step": "print"} if in_saga else None
+    saga = {"step": "print", "started_at": {"seconds": int(time.time())}} if in_saga else None
     return _pb.Delivery(message={"body": b"1"}, lease_remaining={"seconds": lease}, lease_counted=counted, saga=saga)
 
 
 class Node:
-    """It has withdrawn each step: it refuses acks, and all but overdue extensions. An older one refuses those too."""
+    """It has withdrawn each step: it refuses acks, and all but overdue extensions."""
 
     def __init__(self, address: str) -> None:
         self.client, self.gate = Client(address), threading.Event()
-        self.reason, self.is_older = "SAGA_CANCELLING", False
+        self.reason = "SAGA_CANCELLING"
         # Short polls make the worker keep saying how many slots are free.
         self.poll_seconds: float = HOUR
         self.may_settle = threading.Event()
@@ -59,7 +59,7 @@ class Node:
 
     def _extend(self, overdue: bool) -> Any:
         self.overdue.append(overdue)
-        if self.is_older or not overdue:
+        if not overdue:
             return {"error": {"reason": self.reason}}
         return {"extended": {"lease_remaining": {"seconds": HOUR}}}
 
@@ -179,14 +179,12 @@ def test_a_withdrawn_step_that_ends_in_time_is_acked_and_released_if_that_is_ref
     assert node.verdicts == ["ack", "release"]
 
 
-@pytest.mark.parametrize("counted", [False, True])
-def test_a_refusal_is_final_without_a_limit_or_from_an_older_server(node: Node, counted: bool) -> None:
-    node.is_older = counted
-    node.ready.append(delivery(lease=3, counted=counted))
+def test_a_refusal_is_final_without_a_limit(node: Node) -> None:
+    node.ready.append(delivery(lease=3, counted=False))
     with node.client.queue("q").worker(node.handle):
         until(lambda: node.tasks and node.tasks[0].stop_requested and node.tasks[0]._job.extend_at == math.inf)
         node.gate.set()
-    assert (node.overdue[-1], node.verdicts[0]) == (counted, "ack")
+    assert (node.overdue[-1], node.verdicts[0]) == (False, "ack")
 
 
 def test_only_the_counted_lease_of_a_step_is_extended_after_20_seconds(node: Node) -> None:

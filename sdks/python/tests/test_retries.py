@@ -1,4 +1,4 @@
-"""What the client does with answers that a healthy node of this version does not give. Attempts are scripted."""
+"""What the client does with answers that a healthy node does not give. Attempts are scripted."""
 
 import asyncio
 import copy
@@ -67,31 +67,22 @@ def test_a_refusal_after_an_attempt_in_doubt(scripted, reason, kind):
         client.queue("q").send(1)
 
 
-def test_an_old_cluster_gets_no_start_with_headers(scripted):
-    client, requests = scripted(_pb.GetClusterResponse(entry_format=9))
-    with pytest.raises(RefusedError, match="expected format 10"):
-        client.saga("s").start("1", {}, headers={"a": "b"})
-    assert {type(request) for request in requests} == {_pb.GetClusterRequest}
-
-
-def test_a_wait_does_not_spin_on_an_old_server(scripted):
-    client, requests = scripted(_pb.GetSagaResponse(saga=_pb.Saga(phase=1)))
-    assert client.saga("s").wait("1", timeout=0.2) is None
-    assert len(requests) <= 5
+def test_a_start_with_headers_is_one_call(scripted):
+    client, requests = scripted(_pb.StartSagaResponse(phase=1))
+    assert client.saga("s").start("1", {}, headers={"a": "b"}).phase == "running"
+    assert [type(request) for request in requests] == [_pb.StartSagaRequest]
 
 
 def test_settlements_do_not_sink_each_other(scripted):
     limited = []
 
     def server(request):
-        if any(each.reject.no_effect for each in request.settlements):
-            return UnavailableError("", reason="UPGRADING")
         if any(each.lease_token == b"bad" for each in request.settlements):
             return RefusedError("", reason="INVALID")
         results = [_pb.SettleResult(ready=_pb.Ready()) for _ in request.settlements]
-        if not limited and request.settlements[-1].lease_token == b"b":
+        if not limited and b"b" in (tokens := [each.lease_token for each in request.settlements]):
             limited.append(True)
-            results[-1] = _pb.SettleResult(error=_pb.ItemError(reason="RATE_LIMITED"))
+            results[tokens.index(b"b")] = _pb.SettleResult(error=_pb.ItemError(reason="RATE_LIMITED"))
         return _pb.SettleResponse(results=results)
 
     client, requests = scripted(server)
@@ -106,7 +97,8 @@ def test_settlements_do_not_sink_each_other(scripted):
         return leases.ended
 
     assert _io.block(settle()) == {"released": 2, "lost": 1, "rejected": 1}
-    assert [[each.lease_token for each in request.settlements] for request in requests].count([b"b"]) == 2
+    batches = [[each.lease_token for each in request.settlements] for request in requests]
+    assert [batch for batch in batches if b"b" in batch and b"bad" not in batch] == [[b"b", b"c"], [b"b"]]
 
 
 def test_a_refusal_for_size_is_recognized():

@@ -33,7 +33,7 @@ def limited(server: Server, client: Client, name: str) -> str:
 
 
 def test_a_rate_limit_counts_no_lease() -> None:
-    deliveries = [_pb.Delivery(), _pb.Delivery(limited=True), _pb.Delivery(limited=True, lease_counted=False)]
+    deliveries = [_pb.Delivery(), *(_pb.Delivery(limited=True, lease_counted=counted) for counted in (True, False))]
     assert [Job(each).is_counted for each in deliveries] == [False, True, False]
 
 

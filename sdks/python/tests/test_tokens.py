@@ -1,4 +1,4 @@
-"""A token function whose provider hangs, is late or changes its keys, against a fake node."""
+"""A token provider that hangs, is late or changes its keys, against a fake node."""
 
 import asyncio
 import collections
@@ -29,7 +29,7 @@ class Scene(Node):
         self.denials, self.lacks_key = 0, False
         self.seen: collections.Counter[str] = collections.Counter()
 
-    def fetch(self) -> str:
+    def fetch(self, _: TokenRequest) -> str:
         self.asked += 1
         self.provider_answers.wait()
         return self.token
@@ -69,8 +69,8 @@ def scene() -> Iterator[Scene]:
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
-def test_a_function_that_hangs_holds_up_no_call_and_no_forked_child(scene: Scene) -> None:
-    queue = Client(scene.address, token_function=scene.fetch).queue("q")
+def test_a_provider_that_hangs_holds_up_no_call_and_no_forked_child(scene: Scene) -> None:
+    queue = Client(scene.address, token_provider=scene.fetch).queue("q")
     scene.provider_answers.clear()
     until(lambda: queue.send(1) and scene.asked == 2)
     assert (queue.send(1).id, scene.asked) == ("old", 2)
@@ -86,7 +86,7 @@ def test_a_function_that_hangs_holds_up_no_call_and_no_forked_child(scene: Scene
 
 
 def test_a_refused_call_waits_only_until_its_deadline(scene: Scene) -> None:
-    queue = Client(scene.address, token_function=scene.fetch, timeout=3).queue("q")
+    queue = Client(scene.address, token_provider=scene.fetch, timeout=3).queue("q")
     scene.provider_answers.clear()
     scene.reasons["old"] = "UNAUTHENTICATED"
     with pytest.raises(UnavailableError):
@@ -95,13 +95,13 @@ def test_a_refused_call_waits_only_until_its_deadline(scene: Scene) -> None:
 
 @pytest.mark.parametrize("reason", ["UNAUTHENTICATED", ""])
 def test_a_refusal_by_a_node_or_a_proxy_renews_the_token(scene: Scene, reason: str) -> None:
-    queue = AsyncClient(scene.address, token_function=scene.fetch).queue("q")
+    queue = AsyncClient(scene.address, token_provider=scene.fetch).queue("q")
     scene.token, scene.reasons["old"] = "new", reason
     assert asyncio.run(queue.send(1)).id == "new"
 
 
 def test_the_previous_token_serves_while_keys_are_missing(scene: Scene) -> None:
-    queue = Client(scene.address, token_function=scene.fetch).queue("q")
+    queue = Client(scene.address, token_provider=scene.fetch).queue("q")
     queue.send(1)
     scene.lacks_key, scene.reasons["new"], scene.token = True, "DRAINING", "new"
     until(lambda: queue.send(1) and scene.seen["EnqueueRequest DRAINING"])
@@ -113,7 +113,7 @@ def test_a_worker_waits_out_a_late_token(scene: Scene, caplog: pytest.LogCapture
     def expire(_: bytes) -> None:
         scene.denials, scene.reasons["old"] = 1, "UNAUTHENTICATED"
 
-    with Client(scene.address, token_function=scene.fetch).queue("q").worker(expire):
+    with Client(scene.address, token_provider=scene.fetch).queue("q").worker(expire):
         until(lambda: min(scene.seen[f"{call}Request UNAUTHENTICATED"] for call in ("Receive", "Settle")) >= 2)
         scene.token = "new"
         until(lambda: scene.seen["SettleRequest OK"] and "accepted again" in caplog.text)
@@ -124,7 +124,7 @@ def test_a_worker_waits_out_a_late_token(scene: Scene, caplog: pytest.LogCapture
 def test_a_wrong_token_at_the_start_ends_the_worker(scene: Scene, reason: str) -> None:
     scene.reasons["old"] = reason
     with pytest.raises(RefusedError):
-        Client(scene.address, token_function=scene.fetch).queue("q").worker(lambda _: None).run()
+        Client(scene.address, token_provider=scene.fetch).queue("q").worker(lambda _: None).run()
 
 
 def test_the_previous_token_settles_if_the_new_one_is_refused(scene: Scene) -> None:
@@ -132,12 +132,12 @@ def test_the_previous_token_settles_if_the_new_one_is_refused(scene: Scene) -> N
         scene.reasons["new"], scene.token = "UNAUTHENTICATED", "new"
         until(lambda: scene.seen["ReceiveRequest UNAUTHENTICATED"])
 
-    with Client(scene.address, token_function=scene.fetch).queue("q").worker(replace):
+    with Client(scene.address, token_provider=scene.fetch).queue("q").worker(replace):
         until(lambda: scene.seen["SettleRequest OK"])
 
 
-def test_the_previous_token_serves_while_a_key_is_unpublished_and_the_function_hangs(scene: Scene) -> None:
-    queue = Client(scene.address, token_function=scene.fetch, timeout=4).queue("q")
+def test_the_previous_token_serves_while_a_key_is_unpublished_and_the_provider_hangs(scene: Scene) -> None:
+    queue = Client(scene.address, token_provider=scene.fetch, timeout=4).queue("q")
     queue.send(1)
     scene.lacks_key, scene.reasons["new"], scene.token = True, "UNAUTHENTICATED", "new"
     until(lambda: queue.send(1) and scene.seen["EnqueueRequest UNAUTHENTICATED"])
@@ -150,13 +150,11 @@ def test_a_provider_hears_which_token_was_refused(scene: Scene) -> None:
 
     def provide(request: TokenRequest) -> str:
         nonlocal cached
-        scene.fetch()
+        scene.fetch(request)
         if request.refused == cached:
             cached = "new"
         return cached
 
-    with pytest.raises(ValueError, match="both"):
-        Client(scene.address, token_provider=provide, token_function=scene.fetch)
     queue = Client(scene.address, token_provider=provide).queue("q")
     scene.reasons["old"] = "PERMISSION_DENIED"
     with pytest.raises(RefusedError):

@@ -1,9 +1,7 @@
-"""Records the public API of a package, and compares it with earlier records.
+"""Writes the public API of a package to DIR/python.txt. Usage: api.py PACKAGE_DIR DIR
 
-Usage: api.py record PACKAGE_DIR DIR | api.py check PACKAGE_DIR DIR...
-
-griffe reads the package and finds the breaking changes. Its own dumps hold all private code and change with its version, so a
-record here is a stub of each public module. griffe does not compare annotations, `async`, or which bases a class has; this does.
+griffe reads the package. Its own dumps hold all private code and change with its version, so the record is a stub of each
+public module.
 """
 
 import sys
@@ -12,10 +10,6 @@ from pathlib import Path
 
 import griffe
 from griffe import Alias, Attribute, Class, Function, Module, Object, ParameterKind
-
-RECORD_FILE = "python.txt"
-# Each module of a record begins with this and its name.
-MODULE_MARK = "# Module: "
 
 
 def public_members(parent: Object) -> Iterator[tuple[str, Object]]:
@@ -56,7 +50,7 @@ class Stubs:
     def text(self) -> str:
         lines = []
         for module in public_modules(self.package):
-            lines.append(MODULE_MARK + module.path)
+            lines.append(f"# Module: {module.path}")
             for name, member in public_members(module):
                 lines += self.declare(name, member)
         return "\n".join(lines) + "\n"
@@ -94,75 +88,6 @@ def record(package_dir: Path) -> str:
     return Stubs(package).text()
 
 
-def load(recorded: str) -> dict[str, Module]:
-    modules = {}
-    for section in recorded.split(MODULE_MARK)[1:]:
-        path, _, stub = section.partition("\n")
-        collection, name = griffe.ModulesCollection(), path.rpartition(".")[2]
-        modules[path] = collection[name] = griffe.visit(name, Path(RECORD_FILE), stub, modules_collection=collection)
-    if not modules:
-        raise ValueError("expected a baseline with at least one module, but it has none")
-    return modules
-
-
-def alternatives(annotation: object) -> set[str]:
-    if isinstance(annotation, griffe.ExprBinOp) and annotation.operator == "|":
-        return alternatives(annotation.left) | alternatives(annotation.right)
-    return {str(annotation)}
-
-
-def type_changes(old: Object, new: Object) -> Iterator[str]:
-    """A parameter may accept more than before, and a result may be less. Any other change of an annotation counts."""
-    if isinstance(old, Function) and isinstance(new, Function):
-        if old.labels != new.labels:
-            yield f"{old.path}: changed from {sorted(old.labels)} to {sorted(new.labels)}"
-        if not alternatives(new.returns) <= alternatives(old.returns) and str(old.returns) not in ("None", "Any"):
-            yield f"{old.path}: the return type changed from {old.returns} to {new.returns}"
-        for before in old.parameters:
-            if before.name in new.parameters:
-                after = new.parameters[before.name]
-                if not alternatives(before.annotation) <= alternatives(after.annotation):
-                    yield f"{old.path}({before.name}): the type changed from {before.annotation} to {after.annotation}"
-    elif isinstance(old, Attribute) and isinstance(new, Attribute):
-        if alternatives(old.annotation) != alternatives(new.annotation) and str(old.annotation) != "Any":
-            yield f"{old.path}: the type changed from {old.annotation} to {new.annotation}"
-    elif isinstance(old, Class) and isinstance(new, Class):
-        for base in sorted(set(map(str, old.bases)) - set(map(str, new.bases))):
-            yield f"{old.path}: no longer derives from {base}"
-        if str(old.keywords.get("total")) != str(new.keywords.get("total")):
-            yield f"{old.path}: which keys are required has changed"
-    for name, member in old.members.items():
-        if isinstance(member, Object) and isinstance(counterpart := new.members.get(name), Object):
-            yield from type_changes(member, counterpart)
-
-
-def incompatible_changes(released: str, current: str) -> Iterator[str]:
-    modules = load(current)
-    for path, old in load(released).items():
-        if path not in modules:
-            yield f"{path}: the module was removed"
-            continue
-        for breakage in griffe.find_breaking_changes(old, modules[path]):
-            parameters = [each.name for each in (breakage.old_value, breakage.new_value) if isinstance(each, griffe.Parameter)]
-            yield f"{breakage.obj.path}{f'({parameters[0]})' if parameters else ''}: {breakage.kind.value}"
-        yield from type_changes(old, modules[path])
-
-
-def main(task: str, package_dir: str, *folders: str) -> int:
-    current, files = record(Path(package_dir)), [Path(folder, RECORD_FILE) for folder in folders]
-    if task == "record":
-        files[0].write_text(current, encoding="utf-8")
-        return 0
-    changes = [
-        f"{file}: {change}"
-        for file in files
-        if file.exists()
-        for change in incompatible_changes(file.read_text(encoding="utf-8"), current)
-    ]
-    for change in changes:
-        print(change)
-    return 1 if changes else 0
-
-
 if __name__ == "__main__":
-    sys.exit(main(*sys.argv[1:]))
+    package_dir, folder = sys.argv[1:]
+    Path(folder, "python.txt").write_text(record(Path(package_dir)), encoding="utf-8")

@@ -1,6 +1,5 @@
 """The calls that `Client` and `AsyncClient` share. They run on the I/O thread."""
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from time import monotonic
 from typing import Any
@@ -48,7 +47,6 @@ async def publish(core: Core, topic: str, event: _pb.NewEvent) -> Published:
 
 async def commit(core: Core, request: _pb.CommitRequest) -> None:
     if request.enqueue or request.publish or request.saga:
-        await core.check_commit(request)
         await core.call(request)
 
 
@@ -56,7 +54,6 @@ async def start(core: Core, request: _pb.StartSagaRequest) -> Started:
     async def alone(attempts: Attempts) -> Any:
         return await core.call(request, attempts=attempts)
 
-    await core.check_starts([request])
     reply = await _sharing.send(core, _sharing.STARTS, request.saga.definition, request, alone)
     return Started(already_started=reply.already_started, phase=phase(reply.phase))
 
@@ -86,12 +83,8 @@ async def wait(core: Core, key: _pb.SagaKey, timeout: float, while_status: str |
 
 async def poll[T](ask: Callable[[float], Awaitable[T | None]], timeout: float) -> T | None:
     """Repeats a long poll until it has an answer, or the time is over. `ask` takes how long the server may hold it."""
-    deadline, pause = monotonic() + timeout, 0.05
+    deadline = monotonic() + timeout
     while True:
-        asked = monotonic()
-        answer = await ask(min(max(0, deadline - asked), _LONGEST_HOLD))
+        answer = await ask(min(max(0, deadline - monotonic()), _LONGEST_HOLD))
         if answer is not None or monotonic() >= deadline:
             return answer
-        # A server of version 0.1.0 answers at once.
-        await asyncio.sleep(min(asked + pause, deadline) - monotonic())
-        pause = min(pause * 1.5, 1)

@@ -63,8 +63,7 @@ async def check(store: Store, call: Call) -> Result:
 
 
 def _or_pruned(call: Call, record: Record | None, now: datetime) -> Record | None:
-    saga = call._job.delivery.saga
-    return _inbox.or_pruned(_time.from_timestamp(saga.started_at) if saga.HasField("started_at") else None, record, now)
+    return _inbox.or_pruned(_time.from_timestamp(call._job.delivery.saga.started_at), record, now)
 
 
 def _begin_undo(call: Call, record: Record | None, now: datetime) -> Record:

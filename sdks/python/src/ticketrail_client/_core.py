@@ -5,7 +5,7 @@ import logging
 import os
 import random
 import weakref
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from time import monotonic
 from typing import Any
 
@@ -24,8 +24,6 @@ log = logging.getLogger("ticketrail_client")
 _REQUEST_BYTES = 16 << 20
 # Of the items that the SDK merges into one request. A proxy may allow only 1 MiB.
 MERGED_BYTES = 256 << 10
-# The format of saga starts with headers or a priority.
-_ORDERS_FORMAT = 10
 # A proxy may allow only 100 calls at a time on a connection, and makes the others wait. So long polls fill only a part of the
 # main connection, and those beyond that get connections of their own.
 _POLLS_ON_MAIN = 32
@@ -123,7 +121,6 @@ class Core:
         self.codec = settings.codec
         self.hooks = Hooks([DjangoUpkeep(), *telemetry(), *settings.hooks])
         self.sends = Sends(self.namespace, self.codec, self.hooks, "direct")
-        self._format = 0
         # By I/O loop, and so by process. The first routes are the main ones.
         self._lanes: dict[_io.Loop, list[Routes]] = {}
         self.gatherings: dict[tuple[_io.Loop, Kind, str], Gathering] = {}
@@ -227,29 +224,6 @@ class Core:
             log.log(logging.WARNING if loud else logging.DEBUG, "retrying a %s: %s", type(request).__name__, error)
             await asyncio.sleep(pause)
             wait_left = max(0, attempts.started + wait - monotonic())
-
-    async def check_starts(self, starts: Iterable[_pb.StartSagaRequest]) -> None:
-        """An older node would drop a start's headers and priority, and carry out the rest."""
-        if self._format >= _ORDERS_FORMAT:
-            return
-        if not any(start.HasField("priority") or set(start.headers) - {"traceparent", "tracestate"} for start in starts):
-            return
-        # A node reports the format that it has applied, so it may be a moment behind.
-        for pause in (0, 0.25):
-            await asyncio.sleep(pause)
-            self._format = max(self._format, (await self.call(_pb.GetClusterRequest())).entry_format)
-            if self._format >= _ORDERS_FORMAT:
-                return
-        found = f"the cluster uses {self._format}" if self._format else "the server is too old to report a format"
-        raise RefusedError(
-            f"expected format {_ORDERS_FORMAT}, which a start with headers or a priority needs, but {found}; "
-            "upgrade all nodes, then run `rail cluster finalize-upgrade`",
-            reason="UPGRADING",
-            metadata={"needs_format": str(_ORDERS_FORMAT)},
-        )
-
-    async def check_commit(self, commit: _pb.CommitRequest) -> None:
-        await self.check_starts(part.start for part in commit.saga if part.HasField("start"))
 
 
 def unknown(last: object) -> UnknownOutcomeError:

@@ -57,9 +57,9 @@ def fail(epoch: int, record: Record | None, now: datetime) -> Record:
     return record
 
 
-def or_pruned(started_at: datetime | None, record: Record | None, now: datetime) -> Record | None:
+def or_pruned(started_at: datetime, record: Record | None, now: datetime) -> Record | None:
     """The record that an undo goes by. That of a saga which started long ago may have been pruned, so none is no proof there."""
-    if record is None and started_at is not None and now - started_at > LONGEST_KEPT:
+    if record is None and now - started_at > LONGEST_KEPT:
         return Record("begun", 0, now, repeated=True)
     return record
 

@@ -142,7 +142,7 @@ class Leases:
                 job.extend_at = math.inf
                 job.request_stop()
             elif result.error.reason in ("SAGA_CANCELLING", "STEP_OVERDUE"):
-                _refused_by_saga(job, extension, sent)
+                _refused_by_saga(job, sent)
             elif _may_be_caused_by_one(item_error(result.error)):
                 self._extend_without_progress(job, extension)
 
@@ -162,9 +162,6 @@ class Leases:
         if commit is not None:
             commit.settle.append(settlement)
             self._commits[job] = self._spawn(self._commit(job, commit))
-        elif settlement.reject.no_effect or settlement.unavailable.HasField("delay"):
-            # An older cluster refuses the whole request for these.
-            self._spawn(self._send([job], monotonic()))
         else:
             self._outbox.append(job)
             if self._senders < _SENDERS:
@@ -220,8 +217,6 @@ class Leases:
 
     def _goes_again(self, job: Job, refusal: TicketrailError, since: float) -> bool:
         """Whether a refused settlement is worth another try. If not, this ends or replaces it."""
-        if not waiting_helps(refusal) and _simplify(_settlement(job)):
-            return True
         if waiting_helps(refusal) or (refusal.reason == "UPGRADING" and refusal.retry_after is not None):
             self._warn(since, refusal)
             return True
@@ -252,7 +247,6 @@ class Leases:
         warn = partial(self._warn, monotonic())
         while True:
             try:
-                await self._core.check_commit(commit)
                 # It cannot take effect twice, even under a new request id: its ack ends the lease.
                 commit.ClearField("request_id")
                 await self._core.exchange(commit, _TIMEOUT, on_failure=warn)
@@ -290,10 +284,10 @@ class Leases:
         self._on_settled(job)
 
 
-def _refused_by_saga(job: Job, extension: _pb.Extension, sent: float) -> None:
-    """The saga has withdrawn the step. A counted lease goes on as overdue, unless an older server has refused that too."""
+def _refused_by_saga(job: Job, sent: float) -> None:
+    """The saga has withdrawn the step. A counted lease goes on as overdue."""
     job.lease_ends = min(job.lease_ends, sent + _LAST_MINUTE)
-    if extension.overdue or job.settlement is not None or not job.is_counted:
+    if job.settlement is not None or not job.is_counted:
         job.extend_at = math.inf
     elif job.abandoned_at == math.inf:
         job.abandoned_at = job.lease_ends
@@ -303,14 +297,3 @@ def _refused_by_saga(job: Job, extension: _pb.Extension, sent: float) -> None:
 def _settlement(job: Job) -> _pb.Settlement:
     assert job.settlement is not None
     return job.settlement
-
-
-def _simplify(settlement: _pb.Settlement) -> bool:
-    """Takes out what an older cluster refuses. Returns whether there was any."""
-    if settlement.reject.no_effect:
-        settlement.reject.no_effect = False
-    elif settlement.unavailable.HasField("delay"):
-        settlement.unavailable.ClearField("delay")
-    else:
-        return False
-    return True

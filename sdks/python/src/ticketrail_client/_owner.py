@@ -33,7 +33,7 @@ class _Start(NamedTuple):
 class _Owner(NamedTuple):
     """All times are milliseconds since the Unix epoch."""
 
-    # The start of the saga that has the plain keys; 0: one that an SDK before 0.4.0 has served.
+    # The start of the saga that has the plain keys; 0: one whose records were stored without an owner.
     first: int
     # The start of the newest saga with this id.
     latest: int
@@ -72,8 +72,6 @@ def _unless_older(earliest: int, change: Change, record: Record | None, now: dat
 async def change_own(store: Store, call: Call, change: Change) -> Record:
     """Gives `call` the keys of its saga, and changes the record of its step."""
     saga = call._job.delivery.saga
-    if not saga.HasField("started_at"):
-        return await store(call.forward_key, change)
     started = _time.millis(_time.from_timestamp(saga.started_at))
     repeats_since = _time.millis(_time.from_timestamp(saga.repeats_since)) if saga.HasField("repeats_since") else None
     start = _Start(started, repeats_since, _time.millis(_time.from_timestamp(saga.repeats_until)), saga.input_checksum)
@@ -91,7 +89,7 @@ async def change_own(store: Store, call: Call, change: Change) -> Record:
             call.idempotency_key = saga.idempotency_key = call._key(f"undo@{origin}") if call.undo else call.forward_key
             return await store(call.forward_key, change)
         # A record that is older than its owner record, and than the saga itself, is that of an earlier saga.
-        # One that has failed is as good as none, and older workers must find this saga's record there.
+        # One that has failed is as good as none, so this saga takes its place.
         earliest = min(owner.created, (started if repeats_since is None else repeats_since) - _SKEW_MS)
         record = await store(call.forward_key, partial(_unless_older, earliest, change))
         if record.state == "failed" or _time.millis(record.changed_at) >= earliest:

@@ -118,7 +118,6 @@ class _SingleConnection(_Channel):
 class _Hint(NamedTuple):
     address: Address
     cluster: str
-    """Empty from servers up to 0.2.0."""
 
 
 def _metadata(stream: Stream[Any, Any], key: str) -> str:
@@ -127,9 +126,9 @@ def _metadata(stream: Stream[Any, Any], key: str) -> str:
 
 
 def _hint(stream: Stream[Any, Any]) -> _Hint | None:
-    if leader := _metadata(stream, _LEADER):
+    if (leader := _metadata(stream, _LEADER)) and (cluster := _metadata(stream, _CLUSTER)):
         with contextlib.suppress(ValueError):
-            return _Hint(parse_address(leader), _metadata(stream, _CLUSTER))
+            return _Hint(parse_address(leader), cluster)
     return None
 
 
@@ -363,7 +362,7 @@ class Routes:
             return None
         # After a restore, the configured addresses lead to a cluster with a new id. The old cluster may still be running.
         for other in self._nodes.values():
-            if other.verified and hint.cluster not in ("", other.cluster):
+            if other.verified and other.cluster != hint.cluster:
                 other.verified = False
                 other.close()
         self._hinted = hint
@@ -373,9 +372,8 @@ class Routes:
         if node and node.usable() and node.cluster in ("", hint.cluster):
             self._current = node
             return node
-        if hint.cluster:
-            node = self._nodes[hint.address] = _Node(hint.address, self._settings, hint.cluster)
-            self._probes[hint.address] = asyncio.create_task(self._probe(node))
+        node = self._nodes[hint.address] = _Node(hint.address, self._settings, hint.cluster)
+        self._probes[hint.address] = asyncio.create_task(self._probe(node))
         return None
 
     async def _probe(self, node: _Node) -> None:

@@ -28,11 +28,9 @@ class ClientOptions(TypedDict, total=False):
     """Default: `TICKETRAIL_TOKEN`."""
     token_file: str | os.PathLike[str] | None
     """A file with the token, which is read again while the client runs. Default: `TICKETRAIL_TOKEN_FILE`."""
-    token_function: Callable[[], str] | None
-    """Returns the token. It is called at most once a second, and after a refusal, so it should cache. After the first time
-    it runs on a thread of its own, and the last token serves meanwhile."""
     token_provider: Callable[[TokenRequest], str] | None
-    """As `token_function`, for a function that caches the tokens of an identity provider. It is told when its token was
+    """Returns the token, in place of the other two. It is called at most once a second, and after a refusal, so it should cache.
+    After the first time it runs on a thread of its own, and the last token serves meanwhile. It is told when its token was
     refused. If it returns that token again, the refusal stands at once."""
     codec: Codec | None
     """Replaces JSON for all bodies, inputs and outputs but bytes."""
@@ -96,11 +94,7 @@ def _setting(given: str | os.PathLike[str] | None, variable: str) -> str:
 
 def _token(options: ClientOptions) -> Tokens:
     if provider := options.get("token_provider"):
-        if options.get("token_function"):
-            raise ValueError("expected either token_function or token_provider, but got both")
         return Tokens(lambda request: checked_token(provider(request)), "provider")
-    if function := options.get("token_function"):
-        return Tokens(lambda _: checked_token(function()), "function")
     token, file = options.get("token"), options.get("token_file")
     if token is None and file is None:
         token, file = os.environ.get("TICKETRAIL_TOKEN"), os.environ.get("TICKETRAIL_TOKEN_FILE")

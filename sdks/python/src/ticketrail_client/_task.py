@@ -77,7 +77,7 @@ class Job:
     @property
     def is_counted(self) -> bool:
         """Whether a limit counts its lease, which must then last for as long as the handler runs."""
-        return self.delivery.lease_counted if self.delivery.HasField("lease_counted") else self.delivery.limited
+        return self.delivery.lease_counted
 
     @property
     def is_overdue(self) -> bool:

@@ -11,7 +11,7 @@ from . import _io
 from ._credentials import MAX_AGE, log, warn_of_source
 from ._errors import TicketrailError
 
-# How long the nodes may take to learn of a new token.
+# How long the nodes may take to learn of a new token from a file.
 _NEW_TOKEN_GRACE = 10.0
 # How long the previous token is used after a node could not check the latest.
 _FALLBACK = 5.0
@@ -32,14 +32,14 @@ class Token(NamedTuple):
 
 
 class Tokens:
-    """A function may wait for a provider, so it runs on a thread of its own, and the last token serves meanwhile."""
+    """A provider may wait for the network, so it runs on a thread of its own, and the last token serves meanwhile."""
 
-    def __init__(self, source: Callable[[TokenRequest], str], kind: Literal["fixed", "file", "function", "provider"]) -> None:
-        self._source, self._kind = source, kind
+    def __init__(self, source: Callable[[TokenRequest], str], kind: Literal["fixed", "file", "provider"]) -> None:
+        self._source = source
         self.can_change = kind != "fixed"
-        self._is_function = kind in ("function", "provider")
+        self._is_provider = kind == "provider"
         self.latest = Token(source(TokenRequest()), -math.inf)
-        # Set until the function has answered that refusal.
+        # Set until the provider has answered that refusal.
         self._refused: Token | None = None
         self._answered_refusals = 0
         self._accepted: Token | None = None
@@ -78,7 +78,7 @@ class Tokens:
             self._refused = token
         if token != self.latest or token != self._chosen():
             return True
-        delay = max(0, self._forced_at + MAX_AGE - monotonic()) if self._is_function else 0
+        delay = max(0, self._forced_at + MAX_AGE - monotonic()) if self._is_provider else 0
         # A missing permission is seldom the token's fault, so it waits for no turn.
         if not self._running() and not (is_denied and delay):
             self._forced_at = monotonic() + delay
@@ -87,7 +87,7 @@ class Tokens:
             await asyncio.wait([renewal], timeout=patience)
             if not renewal.done():
                 return True
-        if self._kind == "provider":
+        if self._is_provider:
             # A renewal that was already running has not heard of the refusal.
             return self._is_failing or token != self.latest or (not is_denied and answered == self._answered_refusals)
         return self._is_failing or self.latest.since >= sent - _NEW_TOKEN_GRACE
@@ -102,13 +102,13 @@ class Tokens:
         return renewal if renewal and not renewal.done() and renewal.get_loop() is _io.loop() else None
 
     def _renew(self, delay: float) -> None:
-        if self._is_function:
-            self._renewal = asyncio.create_task(self._call_function(delay))
+        if self._is_provider:
+            self._renewal = asyncio.create_task(self._call_provider(delay))
         else:
             self._read_at = monotonic()
             self._take(self._read(None))
 
-    async def _call_function(self, delay: float) -> None:
+    async def _call_provider(self, delay: float) -> None:
         await asyncio.sleep(delay)
         self._read_at = monotonic()
         refused = self.latest.text if self._refused == self.latest else None
@@ -149,7 +149,7 @@ class Admission:
 
     def outlasts(self, refusal: TicketrailError, token: Token, latest: Token) -> bool:
         if refusal.reason == "PERMISSION_DENIED":
-            # That also ends a long poll whose token has expired meanwhile. A repeat tells the two apart.
+            # That also ends a long poll whose token was revoked meanwhile. A repeat tells that from a missing permission.
             is_first = token != self._denied
             self.is_admitted, self._denied = True, token
             return is_first

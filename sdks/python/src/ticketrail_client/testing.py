@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import functools
 import json
 import os
 import shutil
@@ -162,12 +161,6 @@ def _program() -> str:
     return "rail"
 
 
-@functools.cache
-def _has_test_clock(program: str) -> bool:
-    printed = subprocess.run([program, "--version"], stdin=subprocess.DEVNULL, capture_output=True).stdout
-    return not printed.startswith((b"rail 0.1.", b"rail 0.2."))
-
-
 def _milliseconds(name: str, value: float | timedelta) -> str:
     return f"{round(_time.seconds(name, value) * 1_000)}ms"
 
@@ -189,12 +182,11 @@ class Server:
         self._environment = {name: value for name, value in os.environ.items() if not name.startswith("TICKETRAIL_")}
         self._folder = Path(tempfile.mkdtemp(prefix="ticketrail-test-"))
         ready = self._folder / "ready"
-        command = ["--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none"]
+        command = [self._program, "dev", "--for-tests", "--stop-with-stdin", "--listen", "127.0.0.1:0", "--http-listen", "none"]
         command += ["--disk-low-bytes", "64MiB", "--disk-critical-bytes", "0", "--ballast-bytes", "0"]
         command += ["--data-dir", str(self._folder / "data"), "--ready-file", str(ready)]
         command += [] if database_url is None else ["--database-url", database_url]
         try:
-            command = [self._program, *(["dev", "--for-tests"] if _has_test_clock(self._program) else ["serve"]), *command]
             with (self._folder / "server.log").open("wb") as log:
                 self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=log, stderr=log, env=self._environment)
         except OSError as error:
@@ -227,7 +219,7 @@ class Server:
     def apply(self, definitions: str | os.PathLike[str]) -> None:
         """Runs `rail apply`. A `Path` is a file of definitions or of one saga, and a `str` is their YAML, JSON or TOML."""
         if isinstance(definitions, str):
-            file = self._folder / ("definitions" if _has_test_clock(self._program) else "definitions.yaml")
+            file = self._folder / "definitions"
             file.write_text(definitions, encoding="utf-8")
             definitions = file
         self.rail("apply", "-f", os.fspath(definitions), "--yes")

@@ -45,7 +45,7 @@ def _client() -> Client:
     given = configured()
     options: Any = {name.lower(): given[name] for name in _OF_CLIENT if name in given}
     options["hooks"] = [_instance(hook) for hook in given.get("HOOKS") or ()]
-    options["codec"], options["token_function"] = _instance(given.get("CODEC")), imported(given.get("TOKEN_FUNCTION"))
+    options["codec"] = _instance(given.get("CODEC"))
     options["token_provider"] = imported(given.get("TOKEN_PROVIDER"))
     return Client(given.get("ADDRESSES"), **options)
 

@@ -23,7 +23,6 @@ __all__ = ["running_server"]
 _OF_CLUSTER = {
     **{name.upper(): value for name, value in _isolated({}).items()},
     "TOKEN_FILE": "",
-    "TOKEN_FUNCTION": None,
     "TOKEN_PROVIDER": None,
 }
 # The relay would create a second outbox if another schema came first.
