@@ -4,7 +4,6 @@ inputs:
   - directory: ../../proto
     # Only what the SDK calls.
     types:
-      - ticketrail.v1.AdminService.GetNamespace
       - ticketrail.v1.AdminService.GetQueue
       - ticketrail.v1.ClusterService.GetCluster
       - ticketrail.v1.CommitService.Commit

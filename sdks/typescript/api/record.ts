@@ -1,4 +1,5 @@
 // Writes the public API of the built library: for each entry point, a report of API Extractor, and the values that it exports.
+// Usage: node api/record.ts FOLDER
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { basename, join, resolve } from "node:path";
@@ -11,7 +12,7 @@ interface Manifest {
   exports: Record<string, string | { types: string; default: string }>;
 }
 
-export async function record(folder: string): Promise<void> {
+async function record(folder: string): Promise<void> {
   const manifest = JSON.parse(readFileSync("package.json", "utf8")) as Manifest;
   const declarations = Object.values(manifest.exports).flatMap((files) =>
     typeof files === "string" ? [] : [resolve(files.types)],
@@ -64,3 +65,7 @@ function configOf(entry: string, files: string[], reportFolder: string): Extract
     },
   });
 }
+
+const [folder] = process.argv.slice(2);
+if (folder === undefined) throw new Error("usage: node api/record.ts FOLDER");
+await record(folder);

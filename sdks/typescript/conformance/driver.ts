@@ -47,11 +47,11 @@ function cachingProvider(file: string): (request: TokenRequest) => Promise<strin
 async function obey(command: Command): Promise<object> {
   if (command.do === "connect") {
     const { addresses, namespace, token, ca_file: caFile, timeout_ms: timeoutMs, token_function: file } = command;
-    const tokenFunction = file ? () => askForToken(file) : undefined;
-    const tokenProvider = command.token_provider ? cachingProvider(command.token_provider) : undefined;
+    const uncached = file ? () => askForToken(file) : undefined;
+    const tokenProvider = command.token_provider ? cachingProvider(command.token_provider) : uncached;
     const hooks = command.hooks ? [hook] : [];
     connected = {
-      client: new Client({ addresses, namespace, token, tokenFunction, tokenProvider, caFile, timeoutMs, hooks }),
+      client: new Client({ addresses, namespace, token, tokenProvider, caFile, timeoutMs, hooks }),
       command,
     };
     return {};
@@ -78,7 +78,7 @@ async function obey(command: Command): Promise<object> {
       await client.saga(command.definition).signal(command.id, command.step, { output: command.output });
       return {};
     case "cancel": {
-      const cancelled = await client.saga(command.definition).cancelWithResult(command.id, { reason: command.reason });
+      const cancelled = await client.saga(command.definition).cancel(command.id, { reason: command.reason });
       return { phase: cancelled.phase, never_started: cancelled.neverStarted };
     }
     case "wait": {

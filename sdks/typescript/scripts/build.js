@@ -1,5 +1,5 @@
 // Bundles with esbuild. `tasks` calls it:
-// node scripts/build.js keeper | library | programs OUT | bench OUT | api | tests | with-postgres
+// node scripts/build.js keeper | library | programs OUT | bench OUT | tests | with-postgres
 
 import { chmodSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -52,17 +52,6 @@ function bench(out) {
   buildSync({ ...common, entryPoints: ["bench/main.ts"], format: "esm", outfile: join(out, "saga-bench.mjs") });
 }
 
-function api() {
-  buildSync({
-    ...common,
-    entryPoints: ["api/main.ts"],
-    format: "esm",
-    packages: "external",
-    splitting: true,
-    outdir: "target/api",
-  });
-}
-
 function tests() {
   const entryPoints = readdirSync("test").flatMap((name) => (name.endsWith(".test.ts") ? [join("test", name)] : []));
   const options = { format: "esm", packages: "external", sourcemap: "inline", outdir: "target/test" };
@@ -75,4 +64,4 @@ function withPostgres() {
 }
 
 const [what, out] = process.argv.slice(2);
-({ keeper, library, programs, bench, api, tests, "with-postgres": withPostgres })[what](out);
+({ keeper, library, programs, bench, tests, "with-postgres": withPostgres })[what](out);

@@ -25,12 +25,14 @@ assert.deepEqual(
   `expected a program that needs only the system's basic libraries, but it needs ${others.join(", ")}`,
 );
 
+const { repository, engines } = JSON.parse(readFileSync("package.json", "utf8"));
 const manifest = {
   name: `@ticketrail/rail-${process.platform}-${process.arch}`,
   version,
   description: "The Ticketrail server and its command line, the program rail",
   license: "Apache-2.0",
-  repository: JSON.parse(readFileSync("package.json", "utf8")).repository.url,
+  repository: repository.url,
+  engines,
   os: [process.platform],
   cpu: [process.arch],
   ...(libraries.length > 0 && { libc: ["glibc"] }),

@@ -1,14 +1,14 @@
 import { checkCommit, type Commit, type Committed } from "./commit.js";
-import { CALL, CLIENT } from "./options.js";
+import { CALL, checkClientOptions } from "./options.js";
 import { Outbox, type OutboxOptions } from "./outbox.js";
 import type { Database } from "./outbox/adapters.js";
 import { Queue } from "./queue.js";
 import { addCommitHeaders, callOptions, commitRequest, countOf, orThrow, publishedOf, sentOf, startedOf } from "./requests.js";
-import { sendCommit } from "./rpc/format.js";
 import { Saga } from "./saga.js";
 import { listSchedules, Schedule, type ScheduleInfo } from "./schedule.js";
 import { resolveSettings, type CallOptions, type ClientOptions } from "./settings.js";
 import { Topic } from "./topic.js";
+import { CommitService } from "./wire.js";
 import { Core } from "./worker/core.js";
 
 /** A client of one cluster and namespace. Make one and share it. It connects when it is first used. */
@@ -17,12 +17,12 @@ export class Client {
   readonly namespace: string;
   readonly #core: Core;
 
-  /** @throws ConfigError if a setting is not valid. */
+  /** @throws ConfigError if an option is unknown, or its value is not valid. */
   constructor(options: ClientOptions = {}) {
+    checkClientOptions(options);
     const settings = resolveSettings(options);
     this.namespace = settings.namespace;
     this.#core = new Core(settings, options);
-    this.#core.check("a client", options, CLIENT);
   }
 
   /** @internal It is no property, so that logging a client does not show its token. */
@@ -73,7 +73,7 @@ export class Client {
     const request = commitRequest(this.namespace, commit, rpc.codec);
     const reply = await this.#core.send("commit", "", countOf(request), (headers) => {
       addCommitHeaders(request, headers);
-      return sendCommit(rpc, request, callOptions(options));
+      return rpc.write(CommitService.method.commit, request, (committed) => committed, callOptions(options));
     });
     return {
       enqueued: reply.enqueued.map((result) => orThrow(sentOf(result))),

@@ -47,7 +47,7 @@ export function waitForResult<T>(
     const { code = "", text = "" } = info.history.at(-1) ?? {};
     return info.message.deadLetter && { state: "deadLettered", code, text };
   };
-  return pollUntil(timeoutMs, signal, (waitMs) =>
+  return pollUntil(timeoutMs, (waitMs) =>
     rpc.call({ method: wire.QueueService.method.get, request, read }, { ...callOptions({ signal }), waitMs }),
   );
 }

@@ -14,7 +14,7 @@ export { Handle, Step, Undo } from "./nestjs/decorators.js";
 export type { HandleOptions, StepOptions, TransactionOption, UndoStepOptions } from "./nestjs/decorators.js";
 
 const OPTIONS = Symbol("TicketrailOptions");
-/** Hides the module's own options from the client, which warns of those that it does not know. */
+/** Hides the module's own options from the client, which refuses those that it does not know. */
 const MODULE_OPTIONS = {
   inbox: undefined,
   workers: undefined,

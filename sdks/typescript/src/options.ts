@@ -1,7 +1,7 @@
 // The names of all options. JavaScript checks none, and TypeScript only those in a literal.
 //
-// An unknown name is only a warning: a program may hand one object to several libraries, or to several calls. It is refused if it
-// plainly asks for something other than what applies anyway.
+// A client refuses every unknown name. Elsewhere it is only a warning, since a program may hand one object to several calls, unless
+// it plainly asks for something other than what applies anyway.
 
 import type { DecodeOptions } from "./body.js";
 import { ConfigError } from "./errors.js";
@@ -29,8 +29,8 @@ function namesOf<T>(names: Record<keyof T, 0>): readonly string[] {
 }
 
 export const CALL = namesOf<CallOptions>({ signal: 0, timeoutMs: 0 });
-export const CLIENT = namesOf<ClientOptions>({
-  ...{ addresses: 0, followHints: 0, namespace: 0, token: 0, tokenFile: 0, tokenFunction: 0, tokenProvider: 0 },
+const CLIENT = namesOf<ClientOptions>({
+  ...{ addresses: 0, followHints: 0, namespace: 0, token: 0, tokenFile: 0, tokenProvider: 0 },
   ...{ codec: 0, hooks: 0, caFile: 0, certFile: 0, keyFile: 0, timeoutMs: 0, logger: 0, env: 0 },
 });
 export const MESSAGE = namesOf<NewMessage>({
@@ -101,7 +101,7 @@ export function checkContentType(options: { contentType?: string | undefined }, 
 }
 
 /** The options among these that name an isolation level or an access mode, in any spelling. */
-export function modesIn(options: object | undefined): Values {
+function modesIn(options: object | undefined): Values {
   const isMode = (name: string) => /^(isolation(level)?|readonly|accessmode)$/.test(lettersOf(name));
   return Object.fromEntries(Object.entries(options ?? {}).filter(([name]) => isMode(name)));
 }
@@ -127,6 +127,16 @@ export function checkTransaction(what: string, given: object | undefined, inbox?
 /** A text or a number under that name is data, such as the id of a payment. */
 function isTransaction(value: unknown): boolean {
   return value === true || typeof value === "function" || (typeof value === "object" && value !== null);
+}
+
+/** Refuses each option that a client does not have. If it were ignored, calls could go out without their token, or without TLS. */
+export function checkClientOptions(given: ClientOptions): void {
+  if (typeof given !== "object")
+    throw new ConfigError(`expected an object as the options of a client, but got a ${typeof given}`);
+  for (const [name, value] of Object.entries(given)) {
+    if (value === undefined || CLIENT.includes(name)) continue;
+    throw new ConfigError(`a client has no option ${name}; its options are ${CLIENT.join(", ")}`);
+  }
 }
 
 /** Refuses, or warns of, each option that `what` does not have. `applied` has the defaults that only the caller knows. */

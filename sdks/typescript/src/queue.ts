@@ -2,7 +2,7 @@ import { decoderOf, type DecodeOptions } from "./body.js";
 import type { RefusedError } from "./errors.js";
 import { cancelMessage, rescheduleMessage, waitForResult } from "./message.js";
 import type { MessageRef, MessageResult, ResultOptions } from "./message.js";
-import { CALL, DECODE, MESSAGE, RESULT, WORKER } from "./options.js";
+import { CALL, checkTransaction, DECODE, MESSAGE, RESULT, WORKER } from "./options.js";
 import { addHeaders, callOptions, newMessage, orThrow, sentOf, unreadable } from "./requests.js";
 import type { Options } from "./rpc/rpc.js";
 import { markedWork } from "./saga/markers.js";
@@ -159,7 +159,7 @@ export class Queue<Body = unknown> {
    * unavailable cluster, but rejects if the server refuses it, as for a wrong token.
    */
   async work<T = Body>(handler: Handler<T>, options: WorkOptions<T> = {}): Promise<void> {
-    this.#core.checkTransaction("a worker", options);
+    checkTransaction("a worker", options);
     this.#core.check("a worker", options, WORKER, DECODE, ["timeoutMs"]);
     const timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS);
     return runWorker(
@@ -180,7 +180,7 @@ export class Queue<Body = unknown> {
     handler: MarkedHandler<T, Db>,
     options: WorkOptions<T> = {},
   ): Promise<void> {
-    this.#core.checkTransaction("a worker", options, inbox);
+    checkTransaction("a worker", options, inbox);
     this.#core.check("a worker", options, WORKER, DECODE, ["timeoutMs"]);
     const timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS) ?? 60_000;
     const work = markedWork(inbox, handler, decoderOf(options.decode, this.#core.rpc.codec), timeoutMs);

@@ -13,7 +13,6 @@ import {
   startRequest,
   unreadable,
 } from "./requests.js";
-import { checkStart } from "./rpc/format.js";
 import type { Options, Rpc } from "./rpc/rpc.js";
 import type { CallOptions } from "./settings.js";
 import { toDuration } from "./time.js";
@@ -126,9 +125,8 @@ export class Saga<Input = unknown> {
     this.#core.check("start", options, START, CALL);
     const request = startRequest(this.#key(id), input, options, this.#rpc.codec);
     const alone = (left: Options) => this.#rpc.write(SagaService.method.startSaga, request, startedOf, left);
-    return this.#core.send("start", this.definition, 1, async (headers) => {
+    return this.#core.send("start", this.definition, 1, (headers) => {
       addHeaders(request, headers);
-      await checkStart(this.#rpc, request, callOptions(options));
       return this.#core.sharing.starts.send(this.definition, request, options, alone);
     });
   }
@@ -145,14 +143,9 @@ export class Saga<Input = unknown> {
 
   /**
    * Cancels a saga, even one that has not started yet. Refused with `TOO_LATE` once its pivot has begun. After a restore, a marked saga
-   * becomes stuck instead of being undone; {@link Saga.cancelWithResult} tells the two apart.
+   * becomes stuck instead of being undone; the result's `phase` tells the two apart.
    */
-  async cancel(id: string, options: CancelOptions & CallOptions = {}): Promise<void> {
-    await this.cancelWithResult(id, options);
-  }
-
-  /** As {@link Saga.cancel}, and resolves to the saga's phase after the cancel. */
-  async cancelWithResult(id: string, options: CancelOptions & CallOptions = {}): Promise<Cancelled> {
+  async cancel(id: string, options: CancelOptions & CallOptions = {}): Promise<Cancelled> {
     this.#core.check("cancel", options, CANCEL, CALL);
     const request = cancelRequest(this.#key(id), options);
     return this.#core.send("cancel", this.definition, 1, () =>
@@ -170,7 +163,7 @@ export class Saga<Input = unknown> {
   async wait(id: string, options: WaitOptions = {}): Promise<SagaInfo | undefined> {
     this.#core.check("wait", options, LOOK, CALL);
     const { timeoutMs = 60_000, signal, withOutputs } = options;
-    return pollUntil(timeoutMs, signal, async (waitMs) => {
+    return pollUntil(timeoutMs, async (waitMs) => {
       const saga = await this.#look(id, waitMs, { signal, withOutputs });
       return saga.phase === "completed" || saga.phase === "compensated" ? saga : undefined;
     });

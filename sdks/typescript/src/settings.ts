@@ -30,12 +30,8 @@ export interface ClientOptions {
   tokenFile?: string | undefined;
   /**
    * Returns the token, in place of the other two. It is called at most once a second, and when the server has refused it, so it
-   * should cache. It must not block the event loop. The last token serves while it hangs or fails.
-   */
-  tokenFunction?: (() => string | Promise<string>) | undefined;
-  /**
-   * As `tokenFunction`, for a function that caches the tokens of an identity provider. It is told when its token was refused. If
-   * it returns that token again, the refusal stands at once.
+   * should cache. It must not block the event loop. The last token serves while it hangs or fails. It is told when its token was
+   * refused. If it returns that token again, the refusal stands at once.
    */
   tokenProvider?: ((request: TokenRequest) => string | Promise<string>) | undefined;
   /** Replaces JSON for all bodies, inputs and outputs but bytes. */
@@ -81,8 +77,6 @@ export interface Settings {
   timeoutMs: number;
   /** Where `token` and `tls` come from. */
   files: Record<"token" | "ca" | "cert" | "key", string | undefined>;
-  hasTokenFunction: boolean;
-  /** Whether that function is a `tokenProvider`. */
   hasTokenProvider: boolean;
 }
 
@@ -98,12 +92,9 @@ export function resolveSettings(options: ClientOptions): Settings {
   if (addresses.length === 0) throw new ConfigError("expected at least one address of a server, but got none");
 
   const hasTokenProvider = options.tokenProvider !== undefined;
-  if (hasTokenProvider && options.tokenFunction)
-    throw new ConfigError("expected either tokenFunction or tokenProvider, but got both");
-  const hasTokenFunction = hasTokenProvider || options.tokenFunction !== undefined;
   const fixedToken = options.token ?? (options.tokenFile === undefined ? variable("TOKEN") : undefined);
   const files = {
-    token: hasTokenFunction || fixedToken !== undefined ? undefined : (options.tokenFile ?? variable("TOKEN_FILE")),
+    token: hasTokenProvider || fixedToken !== undefined ? undefined : (options.tokenFile ?? variable("TOKEN_FILE")),
     ca: options.caFile ?? variable("TLS_CA"),
     cert: options.certFile ?? variable("TLS_CERT"),
     key: options.keyFile ?? variable("TLS_KEY"),
@@ -112,7 +103,7 @@ export function resolveSettings(options: ClientOptions): Settings {
   const cert = readText("a certificate file", files.cert);
   const key = readText("a key file", files.key);
   const isEncrypted = (ca ?? cert ?? key) !== undefined || addresses.some((address) => /^https:/i.test(address));
-  const token = hasTokenFunction ? undefined : (fixedToken ?? readText("a token file", files.token));
+  const token = hasTokenProvider ? undefined : (fixedToken ?? readText("a token file", files.token));
   const namespace = options.namespace ?? variable("NAMESPACE") ?? "";
   return {
     origins: [...new Set(addresses.map((address) => originOf(address, isEncrypted)))],
@@ -122,7 +113,6 @@ export function resolveSettings(options: ClientOptions): Settings {
     tls: isEncrypted ? checkTls(ca, cert, key) : undefined,
     timeoutMs: inRange("timeoutMs", options.timeoutMs, 1, TIMEOUT_MAX_MS) ?? 30_000,
     files,
-    hasTokenFunction,
     hasTokenProvider,
   };
 }

@@ -1,4 +1,4 @@
-// Against stand-ins for nodes, for the answers that a real cluster gives only when it is old or in trouble.
+// Against stand-ins for nodes, for the answers that a real cluster gives only when it is in trouble.
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
@@ -121,6 +121,7 @@ test("calls stay with a slow leader while no other node leads", async (t) => {
       if (++questions === 1) throw new ConnectError("lost", Code.Unavailable);
       if (questions === 2) return { leaderId: 0n, answeredBy: 2n };
       responseHeader.set("ticketrail-leader", slow.address);
+      responseHeader.set("ticketrail-cluster", "0a");
       return { leaderId: 1n, answeredBy: 2n };
     }),
   );
@@ -131,31 +132,29 @@ test("calls stay with a slow leader while no other node leads", async (t) => {
   assert.ok(questions < 30, `expected the calls to share their questions, but there were ${questions}`);
 });
 
-test("an older cluster gets no start that it would cut, and no busy wait", async (t) => {
-  let [starts, looks] = [0, 0];
-  const { client } = await standIn(t, (router) => {
-    router.rpc(getCluster, () => ({ entryFormat: 9 }));
-    router.rpc(wire.SagaService.method.startSaga, () => ({ version: ++starts }));
-    router.rpc(wire.SagaService.method.getSaga, () => ({ saga: { phase: wire.SagaPhase.RUNNING, version: ++looks } }));
-  });
-  const saga = client.saga("order");
-  await assert.rejects(saga.start("a", {}, { priority: 0 }), { reason: "UPGRADING" });
-  const start = [{ definition: "order", id: "a", input: {}, headers: { tenant: "t" } }];
-  await assert.rejects(client.commit({ start }), { reason: "UPGRADING" });
-  await saga.start("a", {}, { headers: { traceparent: "00" } });
-  assert.equal(starts, 1);
-  assert.equal(await saga.wait("a", { timeoutMs: 500 }), undefined);
-  assert.ok(looks >= 1 && looks <= 8, `${looks} looks`);
+test("a wait asks the node to hold its read, and ends at its timeout or its signal", async (t) => {
+  const areHeld: boolean[] = [];
+  const stop = new AbortController();
+  const { client } = await standIn(t, (router) =>
+    router.rpc(wire.SagaService.method.getSaga, ({ wait }, context) => {
+      if (areHeld.push((wait?.seconds ?? 0n) > 0n) < 3) return { saga: { phase: wire.SagaPhase.RUNNING } };
+      stop.abort();
+      return hang(context);
+    }),
+  );
+  assert.equal(await client.saga("order").wait("a", { timeoutMs: 0 }), undefined);
+  await assert.rejects(client.saga("order").wait("a", { timeoutMs: Infinity, signal: stop.signal }), { name: "AbortError" });
+  assert.deepEqual(areHeld, [false, true, true]);
 });
 
 test("a refused settlement does not sink its batch, and a rate-limited one is sent again", async (t) => {
   const settled: string[] = [];
   let isLimited = true;
   const { client } = await standIn(t, (router) => {
-    deliver(router, ["limited", "declined", "plain"]);
+    deliver(router, ["limited", "misnamed", "plain"]);
     router.rpc(settle, ({ settlements }) => {
-      if (settlements.some(({ verdict }) => verdict.case === "reject" && verdict.value.noEffect)) {
-        throw refusal(Code.Unavailable, "UPGRADING");
+      if (settlements.some(({ verdict }) => verdict.case === "unavailable" && verdict.value.dependency !== "")) {
+        throw refusal(Code.InvalidArgument, "INVALID");
       }
       const results = settlements.map(({ leaseToken, verdict }) => {
         const name = Buffer.from(leaseToken).toString();
@@ -169,12 +168,13 @@ test("a refused settlement does not sink its batch, and a rate-limited one is se
       return { results };
     });
   });
-  const handler = (body: string) => (body === "declined" ? Promise.reject(TaskError.noEffect("NO", "no")) : undefined);
+  const handler = (body: string) =>
+    body === "misnamed" ? Promise.reject(TaskError.unavailable("down", { dependency: "?" })) : undefined;
   await during(
     (signal) => client.queue("q").work(handler, { decode: "text", signal }),
     () => until("three settlements", () => settled.length === 3),
   );
-  assert.deepEqual(settled.sort(), ["declined reject", "limited ack", "plain ack"]);
+  assert.deepEqual(settled.sort(), ["limited ack", "misnamed unavailable", "plain ack"]);
 });
 
 test("a lease that is over only by the local clock stops the handler, whose success still counts", async (t) => {

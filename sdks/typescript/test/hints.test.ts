@@ -99,13 +99,12 @@ for (const [cluster, shown] of [
   });
 }
 
-test("a hint without an id leads only to a given address", async (t) => {
+test("a hint without an id is ignored", async (t) => {
   const leader = await node(t, OURS);
-  const old = await node(t, undefined, { "ticketrail-leader": leader.address });
-  await new User([old]).send(30);
+  const follower = await node(t, undefined, { "ticketrail-leader": leader.address });
+  await new User([follower]).send(30);
+  await new User([follower, leader]).send(30);
   assert.deepEqual(methods(leader), []);
-  await new User([old, leader]).send(2);
-  assert.deepEqual(methods(leader), ["Enqueue"]);
 });
 
 test("a client can follow no hints", async (t) => {

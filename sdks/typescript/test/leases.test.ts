@@ -21,7 +21,8 @@ type Flags = Partial<Pick<wire.Delivery, "limited" | "ownLimitsOnly" | "leaseCou
   saga?: { step: string };
   leaseRemaining?: { seconds: bigint };
 };
-const STEP = { limited: true, saga: { step: "print" } };
+const COUNTED = { limited: true, leaseCounted: true };
+const STEP = { ...COUNTED, saga: { step: "print" } };
 
 interface Script {
   /** Throws to refuse a whole request. */
@@ -91,7 +92,7 @@ async function node(t: TestContext, messages: Record<string, Flags>, script: Scr
 
 test("a counted lease outlasts the timeout", async (t) => {
   const own = { limited: true, ownLimitsOnly: true };
-  const messages = { counted: { ...own, leaseCounted: true }, rated: { ...own, leaseCounted: false }, old: { limited: true } };
+  const messages = { counted: { ...own, leaseCounted: true }, rated: { ...own, leaseCounted: false }, dependent: COUNTED };
   const { queue, gate, proceed, count, seen } = await node(t, messages);
   await during(
     (signal) => queue.work(() => gate, { signal, timeoutMs: 1_000 }),
@@ -103,14 +104,14 @@ test("a counted lease outlasts the timeout", async (t) => {
       assert.equal(count("settled "), 1);
       proceed();
       await seen("settled counted: TIMEOUT");
-      await seen("settled old: unavailable");
+      await seen("settled dependent: unavailable");
     },
   );
 });
 
 test("up to maxOverdue handlers leave their slots", async (t) => {
   for (const isBeyond of [false, true]) {
-    const messages = { plain: {}, ...(isBeyond && { counted: { limited: true }, third: {} }) };
+    const messages = { plain: {}, ...(isBeyond && { counted: COUNTED, third: {} }) };
     const { queue, gate, proceed, count, seen } = await node(t, messages, { neverWaits: true });
     await assert.rejects(async () => queue.work(() => gate, { maxOverdue: -1 }), /maxOverdue/);
     const states: string[] = [];
@@ -166,7 +167,7 @@ test("a step keeps its slot until its ack is answered", async (t) => {
 });
 
 test("a counted lease outlasts the worker", async (t) => {
-  const { queue, gate, proceed, count, seen } = await node(t, { counted: { limited: true }, plain: {} });
+  const { queue, gate, proceed, count, seen } = await node(t, { counted: COUNTED, plain: {} });
   const tasks: Task[] = [];
   await during(
     (signal) => queue.work((_, task) => (tasks.push(task), gate), { signal, drainMs: 0 }),
@@ -186,7 +187,7 @@ test("a process waits for the settlement of such a lease, but not for its handle
     ["client.close(); process.removeAllListeners('exit'); process.exit();", "release"],
     ["proceed();", "ack"],
   ] as const) {
-    const { address, count, seen } = await node(t, { counted: { limited: true } });
+    const { address, count, seen } = await node(t, { counted: COUNTED });
     const program = `
       import { Client } from "@ticketrail/client";
       let client = new Client(), stop = new AbortController(), proceed;
@@ -200,7 +201,7 @@ test("a process waits for the settlement of such a lease, but not for its handle
 });
 
 test("a hung handler with a counted lease stalls the worker until it returns", async (t) => {
-  const { queue, gate, proceed } = await node(t, { counted: { limited: true } });
+  const { queue, gate, proceed } = await node(t, { counted: COUNTED });
   const states: string[] = [];
   await during(
     (signal) => queue.work(() => gate, { signal, timeoutMs: 1_000, onState: (state) => states.push(state) }),
@@ -250,21 +251,21 @@ test("only a participant asks for later steps first", async (t) => {
 
 test("a counted lease outlasts the refusal of its saga, and a late result releases it", async (t) => {
   const step = { ...STEP, leaseRemaining: { seconds: 5n } };
-  const refused = ["extended counted", "extended rated", "extended old", "extended old as overdue"];
+  const refused = ["extended counted", "extended rated"];
   const refusals = Object.fromEntries(refused.map((line) => [line, "SAGA_CANCELLING"]));
-  const messages = { counted: step, rated: { ...step, leaseCounted: false }, old: step };
+  const messages = { counted: step, rated: { ...step, leaseCounted: false } };
   const { queue, gate, proceed, count, seen } = await node(t, messages, { refusals });
   const tasks: Task[] = [];
   await during(
     (signal) => queue.work((_, task) => (tasks.push(task), gate), { signal }),
     async () => {
-      await seen("as overdue", 2);
-      await until("the signals", () => tasks.filter(({ signal }) => signal.aborted).length === 3);
+      await seen("as overdue");
+      await until("the signals", () => tasks.filter(({ signal }) => signal.aborted).length === 2);
       for (const task of tasks) progressOf(task).report(1);
       await seen("extended counted as overdue", 2);
       assert.deepEqual([count("settled "), count("rated as overdue")], [0, 0]);
       proceed();
-      for (const line of ["counted: release", "rated: ack", "old: ack"]) await seen(`settled ${line}`);
+      for (const line of ["counted: release", "rated: ack"]) await seen(`settled ${line}`);
     },
   );
   assert.equal(count("settled counted: ack"), 0);
@@ -272,7 +273,7 @@ test("a counted lease outlasts the refusal of its saga, and a late result releas
 
 test("the counted lease of a step is extended after 20 s, and its result counts while the saga waits", async (t) => {
   const refusals = { "extended timely": "STEP_OVERDUE", "extended late": "STEP_OVERDUE", "settled late: ack": "LEASE_LOST" };
-  const messages = { timely: STEP, late: STEP, rated: { ...STEP, leaseCounted: false }, plain: { limited: true } };
+  const messages = { timely: STEP, late: STEP, rated: { ...STEP, leaseCounted: false }, plain: COUNTED };
   const { queue, gate, proceed, count, seen } = await node(t, messages, { refusals, ageSeconds: 20n });
   await during(
     (signal) => queue.work((_, task) => gate.then(() => task.signal.throwIfAborted()), { signal }),

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { after, test } from "node:test";
 
 import {
+  Client,
   MemoryInbox,
   Participant,
   PostgresInbox,
@@ -58,7 +59,7 @@ const refuses = (call: () => unknown, message: RegExp) =>
   assert.rejects(async () => await call(), { name: "ConfigError", message });
 
 test("an option that asks for another transaction is refused, and one that changes nothing is not", async () => {
-  const { client, options } = logging();
+  const { client } = logging();
   const [queue, handler, signal] = [client.queue("strict"), () => undefined, AbortSignal.abort()];
   const [inbox, strict] = [new PostgresInbox(unused), new PostgresInbox(unused, { isolation: "serializable" })];
   const inTransaction: ((odd: object, on: typeof inbox) => unknown)[] = [
@@ -85,17 +86,15 @@ test("an option that asks for another transaction is refused, and one that chang
     await place({ isolationLevel: "READ COMMITTED", accessMode: "read write", transaction: true }, inbox);
   }
   await refuses(() => new PostgresInbox(unused, { isolationLevel: "serializable" } as object), /but got isolationLevel/);
+});
 
-  const shared = { ...options, isolationLevel: "SERIALIZABLE" };
-  const sender = server.client(shared).queue("shared");
-  await sender.send(1);
-  await sender.workInTransaction(strict, handler, { signal });
-  await refuses(() => sender.workInTransaction(inbox, handler, { signal }), /of a client, but got isolationLevel/);
-  for (const odd of [{ readOnly: true }, { accessMode: "read only" }]) {
-    const reader = server.client({ ...options, ...odd }).queue("shared");
-    await reader.work(handler, { signal });
-    await refuses(() => reader.workInTransaction(inbox, handler, { signal }), /of a client, but got (readOnly|accessMode)/);
+test("a client refuses every unknown option", () => {
+  for (const name of ["getToken", "ca_file", "isolationLevel", "readOnly"]) {
+    const message = new RegExp(`^a client has no option ${name}; its options are .*tokenProvider`);
+    assert.throws(() => server.client({ [name]: () => "secret" }), { name: "ConfigError", message });
+    server.client({ [name]: undefined });
   }
+  assert.throws(() => new Client(server.address as never), { name: "ConfigError", message: /but got a string/ });
 });
 
 test("another spelling is refused, unless its value applies anyway", async () => {

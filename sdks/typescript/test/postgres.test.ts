@@ -134,7 +134,7 @@ it("only a record that is missing or has failed gives way to an assumed state", 
 });
 
 it("an undo without a record is in doubt only if that may have been pruned", () => {
-  const undo = (startedAt: number | undefined, now: number) => beginUndo(1)(orPruned(undefined, startedAt, now), now)[1].is;
+  const undo = (startedAt: number, now: number) => beginUndo(1)(orPruned(undefined, startedAt, now), now)[1].is;
   const days400 = 400 * 86_400_000;
-  assert.deepEqual([undo(0, days400 + 1), undo(0, days400), undo(undefined, days400 + 1)], ["inDoubt", "nothing", "nothing"]);
+  assert.deepEqual([undo(0, days400 + 1), undo(0, days400)], ["inDoubt", "nothing"]);
 });

@@ -50,8 +50,8 @@ test("a codec and a token function reach a worker", async (t) => {
     decode: (body: Uint8Array) => new Set(Buffer.from(body).toString().split(",")),
   };
   let asked = 0;
-  const tokenFunction = () => Promise.resolve(`token-${++asked}`);
-  const queue = new Client({ addresses: server.address, env: {}, codec, tokenFunction }).queue("sets");
+  const tokenProvider = () => Promise.resolve(`token-${++asked}`);
+  const queue = new Client({ addresses: server.address, env: {}, codec, tokenProvider }).queue("sets");
   // Another client sends, so only the worker can have asked.
   await server
     .client({ codec })

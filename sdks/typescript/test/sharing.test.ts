@@ -218,11 +218,11 @@ test("a shared call has the async storage of no caller, and its items then go al
   const { address } = await standIn(t, (router) => router.rpc(wire.QueueService.method.enqueue, () => accept(["m"])));
   const seen: (number | undefined)[] = [];
   // Each call asks for a token while there is none. Those that begin together share one question.
-  const tokenFunction = () => {
+  const tokenProvider = () => {
     seen.push(storage.getStore());
     throw new Error("no token");
   };
-  const queue = new Client({ ...QUIET, env: {}, addresses: address, tokenFunction }).queue("q");
+  const queue = new Client({ ...QUIET, env: {}, addresses: address, tokenProvider }).queue("q");
   const sends = [1, 2, 3, 4, 5].map((caller) => storage.run(caller, () => queue.send(caller)));
   await Promise.all(sends.map((sending) => assert.rejects(sending, { name: "ConfigError" })));
   assert.deepEqual(seen, [1, undefined, 5]);

@@ -1,10 +1,7 @@
 // The test server, and tests that skip time with it.
 
 import assert from "node:assert/strict";
-import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createRequire } from "node:module";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { describe, it, type TestContext } from "node:test";
 
 import type * as sdk from "@ticketrail/client";
@@ -72,7 +69,7 @@ describe("a test server", { concurrency: true }, () => {
     const copy = createRequire(import.meta.url)("../lib/cjs/index.js") as typeof sdk;
     // No worker of this client can receive before it has its token.
     const { promise: token, resolve: giveToken } = Promise.withResolvers<string>();
-    const client = new copy.Client({ env: {}, addresses: server.address, tokenFunction: () => token });
+    const client = new copy.Client({ env: {}, addresses: server.address, tokenProvider: () => token });
     await server.client().saga("a").start("1", {});
     await during(
       (signal) => new copy.Participant(client, new copy.MemoryInbox()).step("a.do", () => undefined).run({ signal }),
@@ -119,16 +116,5 @@ describe("a test server", { concurrency: true }, () => {
     await sagas.start("o-2", {}, { deadline: new Date(Date.now() + DAY_MS) });
     await server.advance(15 * 60_000);
     assert.deepEqual([(await sagas.get("o-1")).failure?.code, (await sagas.get("o-2")).failure], ["deadline", undefined]);
-  });
-
-  it("is `rail serve` with an old program, which takes no database", async (t) => {
-    const folder = await mkdtemp(join(tmpdir(), "ticketrail-old-"));
-    t.after(() => rm(folder, { recursive: true }));
-    const program = join(folder, "rail");
-    await writeFile(program, '#!/bin/sh\nif [ "$1" = --version ]; then echo rail 0.2.0; else echo "ran $1"; fi\n', {
-      mode: 0o755,
-    });
-    await assert.rejects(TestServer.start({ program }), /ran serve/);
-    await assert.rejects(TestServer.start({ program, databaseUrl: "postgres://127.0.0.1/none" }), /0\.3\.0 or later/);
   });
 });

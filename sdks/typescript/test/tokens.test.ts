@@ -1,4 +1,4 @@
-// A token function whose provider hangs, is late or changes its keys.
+// A token provider that hangs, is late or changes its keys.
 
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
@@ -15,7 +15,7 @@ const { enqueue, receive, settle } = wire.QueueService.method;
 const CODES: Record<string, Code> = { DRAINING: Code.Unavailable, PERMISSION_DENIED: Code.PermissionDenied };
 
 async function scene(t: TestContext, options: ClientOptions = {}) {
-  // A node of 0.3.0 denies the receive during which a token expires.
+  // A node denies the receive during which a token is revoked.
   const state = { token: "old", denials: 0 };
   const [seen, reasons] = [[] as string[], new Map<string, string>()];
   const guarded = <T>({ method, requestHeader }: HandlerContext, reply: T): T => {
@@ -34,19 +34,19 @@ async function scene(t: TestContext, options: ClientOptions = {}) {
     router.rpc(settle, (_, context) => guarded(context, { results: [{}] }));
     router.rpc(receive, (_, context) => hold(50, guarded(context, { deliveries: deliveries.splice(0) })));
   });
-  const tokenFunction = () => {
+  const tokenProvider = () => {
     seen.push(`asked for ${state.token}`);
     return state.token === "hang" ? new Promise<string>(() => undefined) : state.token;
   };
   const logger = { warn: (text: string) => seen.push(text) };
-  const queue = new Client({ env: {}, addresses: address, tokenFunction, logger, ...options }).queue("q");
+  const queue = new Client({ env: {}, addresses: address, tokenProvider, logger, ...options }).queue("q");
   const count = (text: string) => seen.filter((line) => line.includes(text)).length;
   const work = (meanwhile: () => Promise<unknown>, handler: () => unknown = () => undefined) =>
     during((signal) => queue.work(handler, { signal }), meanwhile);
   return { state, reasons, queue, count, work, saw: (text: string, times = 1) => until(text, () => count(text) >= times) };
 }
 
-test("a token function that hangs holds up no call, and runs once for a client and its workers", async (t) => {
+test("a provider that hangs holds up no call, and runs once for a client and its workers", async (t) => {
   const { state, queue, count, work, saw } = await scene(t);
   await work(async () => {
     await saw("Settle old OK");
@@ -111,7 +111,7 @@ test("the previous token settles if the new one is refused", async (t) => {
   await work(() => saw("Settle old OK"), replace);
 });
 
-test("the previous token serves while a key is unpublished and the function hangs", async (t) => {
+test("the previous token serves while a key is unpublished and the provider hangs", async (t) => {
   const { state, reasons, queue, count } = await scene(t);
   const sendUntil = (text: string, times: number) => until(text, () => queue.send(1).then(() => count(text) >= times));
   await queue.send(1);
@@ -126,8 +126,7 @@ test("a provider hears which token was refused, from a call and from a worker", 
   let cached = "old";
   const next = ["new", "last"];
   const tokenProvider = ({ refused }: TokenRequest) => (cached = refused === cached ? (next.shift() ?? cached) : cached);
-  await assert.rejects(scene(t, { tokenProvider }), /but got both/);
-  const { reasons, queue, work, saw } = await scene(t, { tokenFunction: undefined, tokenProvider });
+  const { reasons, queue, work, saw } = await scene(t, { tokenProvider });
   reasons.set("old", "PERMISSION_DENIED");
   await assert.rejects(queue.send(1), { reason: "PERMISSION_DENIED" });
   reasons.set("old", "UNAUTHENTICATED");

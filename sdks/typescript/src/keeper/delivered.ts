@@ -23,14 +23,14 @@ export function deliveredOf(delivery: Delivery, serial: number): Delivered {
   return {
     serial,
     hasDependency: delivery.limited && !delivery.ownLimitsOnly,
-    isCounted: delivery.leaseCounted ?? delivery.limited,
+    isCounted: delivery.leaseCounted ?? false,
     enqueuedAtMs: toMs(message.enqueuedAt) ?? 0,
     firstEnqueuedAtMs: Math.floor(toMs(delivery.firstEnqueuedAt ?? message.enqueuedAt) ?? 0),
     progress: delivery.progress,
     outboxRow: takeRow(message),
     isCheck: saga?.check,
     sagaTimes: saga && {
-      startedAt: toMs(saga.startedAt),
+      startedAt: toMs(saga.startedAt) ?? 0,
       repeatsSince: toMs(saga.repeatsSince),
       repeatsUntil: toMs(saga.repeatsUntil),
       inputChecksum: saga.inputChecksum,

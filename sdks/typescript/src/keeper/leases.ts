@@ -166,23 +166,18 @@ export class Leases<L extends Lease> {
       this.drop(lease);
       return this.events.lost(lease);
     }
-    if (reason === "SAGA_CANCELLING" || reason === "STEP_OVERDUE") this.#refusedBySaga(lease, wasOverdue);
+    if (reason === "SAGA_CANCELLING" || reason === "STEP_OVERDUE") this.#refusedBySaga(lease);
     else lease.dueAt = now() + (lease.isOver ? LEAST_PATIENCE_MS : LEAST_MS);
     this.#wakeFor(lease);
   }
 
-  /**
-   * Gives the handler the rest of the lease, at most a minute. A counted lease is then extended as overdue, unless the server is
-   * too old for that and has refused such an extension too.
-   */
-  #refusedBySaga(lease: L, wasOverdue: boolean): void {
+  /** Gives the handler the rest of the lease, at most a minute. A counted lease is then extended as overdue. */
+  #refusedBySaga(lease: L): void {
     lease.endsAt = Math.min(lease.endsAt, now() + LAST_MINUTE_MS);
-    if (lease.isCounted && !wasOverdue) {
+    if (lease.isCounted) {
       lease.isOverdue = true;
       lease.withdrawnAt = lease.endsAt;
       lease.dueAt = now();
-    } else {
-      lease.withdrawnAt = Infinity;
     }
   }
 }

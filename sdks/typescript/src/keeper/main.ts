@@ -11,7 +11,7 @@ const settings = workerData as Settings;
 const post = (message: FromThread) => parentPort?.postMessage(message);
 let onToken: ((answer: Exclude<ToThread, Start>) => void) | undefined;
 
-/** The program's function runs on its own event loop. */
+/** The program's provider runs on its own event loop. */
 function askForToken({ refused }: TokenRequest, isForced: boolean): Promise<string> {
   return new Promise((resolve, reject) => {
     onToken = (answer) => ("token" in answer ? resolve(answer.token) : reject(new Error(answer.error)));
@@ -21,7 +21,7 @@ function askForToken({ refused }: TokenRequest, isForced: boolean): Promise<stri
 
 const rpc = new Rpc(settings, {
   onWarning: (text) => post({ type: "warning", text }),
-  tokenSource: settings.hasTokenFunction ? askForToken : undefined,
+  tokenSource: settings.hasTokenProvider ? askForToken : undefined,
   onAccepted: (token) => post({ type: "accepted", token }),
   isOfWorkers: true,
 });

@@ -1,12 +1,11 @@
 import { create, fromBinary, type MessageInitShape } from "@bufbuild/protobuf";
 
 import { ClientError, RefusedError, textOf } from "../errors.js";
-import { sendCommit } from "../rpc/format.js";
 import { halves, takeBatch } from "../rpc/merged.js";
 import { isRetried, waitingHelps, type Options, type Rpc } from "../rpc/rpc.js";
 import { itemRefusal, mayBlameItem } from "../rpc/status.js";
 import { now, sleep, toDuration } from "../time.js";
-import { CommitRequestSchema, QueueService, SettlementSchema } from "../wire.js";
+import { CommitRequestSchema, CommitService, QueueService, SettlementSchema } from "../wire.js";
 import { logLine, type Origin } from "../worker/origin.js";
 import { TaskError } from "../worker/task.js";
 import { afterWork, failureOf, type Verdict } from "../worker/verdict.js";
@@ -97,7 +96,7 @@ export class Settler {
     item.isAlone = mayBlameItem(error);
     if (error instanceof RefusedError && waitingHelps(error)) return void this.#again([item], error);
     const isLost = error instanceof RefusedError && error.reason === "LEASE_LOST";
-    const verdict = isLost ? undefined : plainer(item.verdict);
+    const verdict = isLost ? undefined : withoutDependency(item.verdict);
     if (verdict) this.settle({ ...item, verdict });
     else if (error instanceof RefusedError && isRetried(error)) void this.#again([item], error);
     else item.done(causeOf(error));
@@ -126,7 +125,7 @@ export class Settler {
     try {
       const commit = fromBinary(CommitRequestSchema, encoded);
       commit.settle.push(create(SettlementSchema, settlementOf(item)));
-      await sendCommit(this.rpc, commit, this.#optionsFor([item]));
+      await this.rpc.write(CommitService.method.commit, commit, () => undefined, this.#optionsFor([item]));
       item.done();
     } catch (error) {
       if (isPassing(error)) return this.#again([item], error);
@@ -159,12 +158,9 @@ function isPassing(error: unknown): boolean {
   return error instanceof ClientError && error.kind !== "refused" && error.reason !== "UPGRADING";
 }
 
-/** The verdict without the parts that an older cluster refuses, or that the handler may have got wrong. */
-function plainer(verdict: Verdict): Verdict | undefined {
-  if (verdict.kind === "noEffect") return { ...verdict, kind: "permanent" };
-  if (verdict.kind !== "unavailable") return undefined;
-  if (verdict.delayMs !== undefined) return { ...verdict, delayMs: undefined };
-  return verdict.dependency === undefined ? undefined : { ...verdict, dependency: undefined };
+/** The verdict without the name of its dependency, which the handler may have got wrong; `undefined` if it names none. */
+function withoutDependency(verdict: Verdict): Verdict | undefined {
+  return verdict.kind === "unavailable" && verdict.dependency !== undefined ? { ...verdict, dependency: undefined } : undefined;
 }
 
 function settlementOf({ token: leaseToken, verdict, progress }: Item): MessageInitShape<typeof SettlementSchema> {

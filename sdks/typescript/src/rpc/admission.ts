@@ -18,7 +18,7 @@ export class Admission {
 
   outlasts(refusal: RefusedError, token: Token, isLatest: boolean): boolean {
     if (refusal.reason === "PERMISSION_DENIED") {
-      // That also ends a long poll whose token has expired meanwhile. A repeat tells the two apart.
+      // That also ends a long poll whose token was revoked meanwhile. A repeat tells that from a missing permission.
       const isFirst = token !== this.#denied;
       this.isAdmitted = true;
       this.#denied = token;

@@ -6,7 +6,7 @@ import { now, sleep } from "../time.js";
 
 /** How long credentials are used before their sources are asked again. */
 const MAX_AGE_MS = 1_000;
-/** How long the nodes may take to learn of a new token. */
+/** How long the nodes may take to learn of a new token from a file. */
 const NEW_TOKEN_GRACE_MS = 10_000;
 /** How long the previous token is used after a node could not check the latest. */
 const FALLBACK_MS = 5_000;
@@ -32,8 +32,6 @@ export interface CredentialsOptions {
  */
 export class Credentials {
   readonly canChange: boolean;
-  /** The option that has given the function, for errors. */
-  readonly option: string;
   readonly #settings: Settings;
   readonly #options: CredentialsOptions;
   #latest: Token;
@@ -53,11 +51,10 @@ export class Credentials {
   constructor(settings: Settings, options: CredentialsOptions) {
     this.#settings = settings;
     this.#options = options;
-    this.option = settings.hasTokenProvider ? "tokenProvider" : "tokenFunction";
     this.#latest = { text: settings.token, since: -Infinity };
     const file = settings.files.token;
     const isFile = file !== undefined && statSync(file, { throwIfNoEntry: false })?.isFile() !== false;
-    this.canChange = settings.hasTokenFunction || isFile;
+    this.canChange = settings.hasTokenProvider || isFile;
   }
 
   /** Returns a promise only while there is no token yet. Later, a slow source delays no call. */
@@ -68,7 +65,7 @@ export class Credentials {
     return undefined;
   }
 
-  /** What the function says, at most a second ago. The keeper's thread asks here too, so that only one call runs at a time. */
+  /** What the provider says, at most a second ago. The keeper's thread asks here too, so that only one call runs at a time. */
   async ask(isForced: boolean, refused?: string): Promise<string> {
     if (refused !== undefined && refused === this.#latest.text) {
       this.#refused = this.#latest;
@@ -111,7 +108,7 @@ export class Credentials {
     this.#fallbackEnds = token === this.#accepted ? -Infinity : now() + FALLBACK_MS;
   }
 
-  /** Forces a call of the function, or joins one. Returns whether another attempt may fare better. */
+  /** Forces a call of the provider, or joins one. Returns whether another attempt may fare better. */
   async onRefused(token: Token, isDenied: boolean): Promise<boolean> {
     const [{ hasTokenProvider }, answered] = [this.#settings, this.#answeredRefusals];
     if (hasTokenProvider && !isDenied && this.isLatest(token)) this.#refused = token;
@@ -156,7 +153,7 @@ export class Credentials {
         }
         this.#take(undefined);
       } catch (cause) {
-        this.#take(new ConfigError(`expected a token from ${this.option}, but ${textOf(cause)}`, { cause }));
+        this.#take(new ConfigError(`expected a token from tokenProvider, but ${textOf(cause)}`, { cause }));
       }
     };
     this.#renewal = call().finally(() => (this.#renewal = undefined));

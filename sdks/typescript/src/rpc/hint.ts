@@ -21,17 +21,17 @@ const PROBE_TIMEOUT_MS = 2_000;
 export interface Hint {
   /** The leader's origin. */
   leader: string;
-  /** The cluster id of the node that names it. Servers before 0.3.0 give none. */
+  /** The cluster id of the node that names it. Absent if a configured node says that it leads itself. */
   cluster?: string;
 }
 
 /** The hint in the metadata of a reply or of an error, if it has a usable one. */
 export function hintOf(reply: IncomingHttpHeaders | ConnectError, { tls }: Settings): Hint | undefined {
-  const named = valueOf(reply, LEADER);
-  if (named === "") return undefined;
+  const [named, cluster] = [valueOf(reply, LEADER), valueOf(reply, CLUSTER)];
+  if (named === "" || cluster === "") return undefined;
   try {
     // Replies name no scheme. A client with TLS must not go on in plaintext, with its token.
-    return { leader: originOf(named, tls !== undefined), cluster: valueOf(reply, CLUSTER) || undefined };
+    return { leader: originOf(named, tls !== undefined), cluster };
   } catch {
     return undefined;
   }

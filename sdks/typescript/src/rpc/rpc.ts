@@ -120,8 +120,6 @@ export class Rpc {
   readonly settings: Settings;
   readonly credentials: Credentials;
   readonly codec: Codec | undefined;
-  /** The highest entry format that a node has reported. It never falls. */
-  format = 0;
   readonly #options: RpcOptions;
   readonly #lanes: Lane[] = [];
   readonly #main: Lane;
@@ -179,11 +177,7 @@ export class Rpc {
       if (signal?.aborted) throw ticket?.inDoubt ? unknown("the call was cancelled", signal.reason) : signal.reason;
       const firstToken = this.credentials.refresh();
       if (firstToken)
-        await within(
-          firstToken,
-          deadline - now(),
-          () => new UnavailableError(`${this.credentials.option} gave no token in time`),
-        );
+        await within(firstToken, deadline - now(), () => new UnavailableError("tokenProvider gave no token in time"));
       const [lane, polls] = waitMs > 0 ? [this.#laneForPoll(), 1] : [this.#main, 0];
       lane.room -= polls;
       let failure;

@@ -16,7 +16,7 @@ const REUSED =
 
 /** All times are whole milliseconds since 1970. */
 interface Owner {
-  /** The start of the saga that has the plain keys; 0: one that an SDK before 0.4.0 has served. */
+  /** The start of the saga that has the plain keys; 0: one whose records were stored without an owner. */
   first: number;
   /** The start of the newest saga with this id. */
   latest: number;
@@ -42,7 +42,6 @@ export async function changeOwn<T>(
 ): Promise<{ told: T; origin?: number }> {
   const { startedAt, repeatsSince } = times;
   const plainKey = keyOf(saga, "do");
-  if (startedAt === undefined) return { told: await store.change(plainKey, transition) };
   for (let isTaken = false; ; isTaken = true) {
     const { first, created, origin, isAmbiguous } = await store.change(
       keyOf(saga, "saga"),
@@ -52,7 +51,7 @@ export async function changeOwn<T>(
     if (isAmbiguous && !saga.undo) throw TaskError.permanent("SAGA_ID_REUSED", REUSED);
     if (origin !== first) return { told: await store.change(keyOf(saga, "do", origin), transition), origin };
     // A record that is older than its owner record, and than the saga itself, is that of an earlier saga.
-    // One that has failed is as good as none, and older workers must find this saga's record there.
+    // One that has failed is as good as none, so this saga takes its place.
     const earliest = Math.min(created, (repeatsSince ?? startedAt) - SKEW_MS);
     const changed = await store.change<{ told: T } | undefined>(plainKey, (record, now) => {
       if (record && record.state.name !== "failed" && record.changedAt < earliest) return [record, undefined];

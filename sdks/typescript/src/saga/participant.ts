@@ -1,7 +1,7 @@
 import { decoderOf, type DecodeOptions } from "../body.js";
 import { Client } from "../client.js";
 import { ConfigError } from "../errors.js";
-import { DECODE, PARTICIPANT, WORKER } from "../options.js";
+import { checkTransaction, DECODE, PARTICIPANT, WORKER } from "../options.js";
 import { inRange, TIMER_MAX_MS } from "../time.js";
 import type { Decoder, Job, Result } from "../worker/job.js";
 import { runWorker, type Source } from "../worker/run.js";
@@ -113,7 +113,7 @@ export class Participant<Db = never> {
   async run(options: WorkerOptions = {}): Promise<void> {
     if (this.#queues.size === 0) throw new ConfigError("expected a participant with a step or an undo, but it has none");
     const [core, inbox] = [Client.coreOf(this.#client), this.#inbox];
-    for (const transaction of this.#transactions) core.checkTransaction("a participant's run", options, transaction);
+    for (const transaction of this.#transactions) checkTransaction("a participant's run", options, transaction);
     core.check("a participant's run", options, WORKER);
     const run = () => runWorker(core, this.#source(), options, (job) => this.#work(job));
     return inbox instanceof PostgresInbox
@@ -147,8 +147,8 @@ export class Participant<Db = never> {
 
   #decoderOf<T>(direction: "step" | "undo", options: DecodeOptions<T>, inbox?: PostgresInbox<Db>): Decoder<T> {
     const core = Client.coreOf(this.#client);
-    core.checkTransaction(direction, options, inbox);
-    core.checkTransaction("a participant", this.#options, inbox);
+    checkTransaction(direction, options, inbox);
+    checkTransaction("a participant", this.#options, inbox);
     this.#transactions.add(inbox);
     core.check(direction, options, DECODE, direction === "undo" ? ["ask"] : []);
     return decoderOf(options.decode, core.rpc.codec);

@@ -83,8 +83,8 @@ export function fail(epoch: number): Transition<undefined> {
 }
 
 /** The record that an undo goes by. That of a saga which started long ago may have been pruned, so none is no proof there. */
-export function orPruned(record: StepRecord | undefined, startedAt: number | undefined, now: number): StepRecord | undefined {
-  const isOld = startedAt !== undefined && now - startedAt > LONGEST_KEPT_MS;
+export function orPruned(record: StepRecord | undefined, startedAt: number, now: number): StepRecord | undefined {
+  const isOld = now - startedAt > LONGEST_KEPT_MS;
   return record ?? (isOld ? { state: { name: "begun", repeated: true }, epoch: 0, changedAt: now } : undefined);
 }
 

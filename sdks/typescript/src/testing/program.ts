@@ -1,6 +1,5 @@
 // The program `rail`, for a test server.
 
-import { execFile } from "node:child_process";
 import { createRequire } from "node:module";
 import { dirname, join, resolve } from "node:path";
 
@@ -14,9 +13,4 @@ export function findProgram(): string {
     if ((error as NodeJS.ErrnoException).code !== "MODULE_NOT_FOUND") throw error;
     return "rail";
   }
-}
-
-/** Whether it has `rail dev --for-tests`. A program that does not run at all fails later, as the server. */
-export function hasTestMode(program: string): Promise<boolean> {
-  return new Promise((done) => execFile(program, ["--version"], (_, version) => done(!/^rail 0\.[12]\./.test(version))));
 }

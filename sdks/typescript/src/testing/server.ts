@@ -10,7 +10,7 @@ import { checkOptions, warnOnConsole } from "../options.js";
 import type { ClientOptions } from "../settings.js";
 import { DELAY_MAX_MS, inRange, now, sleep } from "../time.js";
 import { setSkipping, startingQueues } from "../worker/starting.js";
-import { findProgram, hasTestMode } from "./program.js";
+import { findProgram } from "./program.js";
 
 const START_MS = 30_000;
 
@@ -64,11 +64,7 @@ export class TestServer {
   static async start(options: TestServerOptions = {}): Promise<TestServer> {
     checkOptions(warnOnConsole, "a test server", options, [["program", "databaseUrl"]]);
     const { program = findProgram(), databaseUrl } = options;
-    const isForTests = await hasTestMode(program);
-    if (!isForTests && databaseUrl !== undefined) {
-      throw new Error(`expected rail 0.3.0 or later for a test server with a database, but ${program} is older`);
-    }
-    const command = isForTests ? ["dev", "--for-tests"] : ["serve"];
+    const command = ["dev", "--for-tests"];
     if (databaseUrl !== undefined) command.push("--database-url", databaseUrl);
     const directory = await mkdtemp(join(tmpdir(), "ticketrail-test-"));
     const server = new TestServer(program, command, directory);

@@ -3,9 +3,8 @@ import { Worker, type MessagePort } from "node:worker_threads";
 import { KEEPER_SOURCE } from "../../target/generated/keeper-source.js";
 import { textOf } from "../errors.js";
 import { aroundSend, type Hook, type Operation } from "../hook.js";
-import { CALL, checkOptions, checkTransaction, CLIENT, modesIn, once } from "../options.js";
+import { CALL, checkOptions, once } from "../options.js";
 import { Rpc } from "../rpc/rpc.js";
-import type { Isolation } from "../saga/isolation.js";
 import { isInTransaction } from "../saga/scope.js";
 import type { ClientOptions, Logger, Settings, TokenRequest } from "../settings.js";
 import { Sharing } from "../sharing.js";
@@ -31,21 +30,12 @@ export class Core {
   /** For a warning whose cause comes back, such as a hinted address that is probed every few seconds. */
   readonly warnOnce = once((text) => this.warn(text));
   readonly #logger: Logger;
-  /** A level or an access mode in the client's options matters only once it has a handler in a transaction. */
-  readonly #modes: object;
-  /** The client's settings, by the names of their options. */
-  readonly #applied: Record<string, unknown>;
   #thread: Thread | undefined;
 
   constructor(settings: Settings, options: ClientOptions) {
-    const { logger = console, tokenFunction, tokenProvider, codec, hooks = [] } = options;
-    const { namespace, timeoutMs, followHints, files } = settings;
-    const paths = { tokenFile: files.token, caFile: files.ca, certFile: files.cert, keyFile: files.key };
-    this.#applied = { namespace, timeoutMs, followHints, ...paths };
-    this.#modes = modesIn(options);
-    const tokenSource = tokenProvider
-      ? (request: TokenRequest) => tokenProvider(request)
-      : tokenFunction && (() => tokenFunction());
+    const { logger = console, tokenProvider, codec, hooks = [] } = options;
+    // The provider gets no argument but the request.
+    const tokenSource = tokenProvider && ((request: TokenRequest) => tokenProvider(request));
     this.rpc = new Rpc(settings, { onWarning: this.warnOnce, tokenSource, codec });
     this.sharing = new Sharing(this.rpc);
     this.#logger = logger;
@@ -72,13 +62,7 @@ export class Core {
 
   /** Refuses, or warns once of, each option that `what` does not have. */
   check(what: string, options: object | undefined, ...known: (readonly string[])[]): void {
-    checkOptions(this.warnOnce, what, options, known, known.includes(CALL) || known.includes(CLIENT) ? this.#applied : {});
-  }
-
-  /** Refuses options of `what` or of the client that ask for another transaction than a handler gets: that of `inbox`, or none. */
-  checkTransaction(what: string, options: object | undefined, inbox?: { isolation: Isolation | undefined }): void {
-    checkTransaction(what, options, inbox);
-    checkTransaction("a client", this.#modes, inbox);
+    checkOptions(this.warnOnce, what, options, known, known.includes(CALL) ? { timeoutMs: this.rpc.settings.timeoutMs } : {});
   }
 
   warn(text: string): void {

@@ -75,7 +75,7 @@ export class Job {
     this.hasDependency = hasDependency;
     this.firstEnqueuedAtMs = firstEnqueuedAtMs;
     this.outboxRow = outboxRow;
-    this.sagaTimes = sagaTimes ?? {};
+    this.sagaTimes = sagaTimes ?? { startedAt: 0 };
     this.isCheck = delivered.isCheck ?? false;
     this.host = host;
     this.#isCounted = isCounted;

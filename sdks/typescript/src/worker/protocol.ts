@@ -37,9 +37,9 @@ export function claim(claims: Int32Array, index: number): boolean {
   return Atomics.exchange(claims, index, 1) === 0;
 }
 
-/** What a message says about the past of its saga, with times in milliseconds. A server before 0.4.0 says nothing. */
+/** What a message says about the past of its saga, with times in milliseconds. */
 export interface SagaTimes {
-  startedAt?: number | undefined;
+  startedAt: number;
   /** Set for a start that was resent after a restore: it repeats a saga that started at this time or later. */
   repeatsSince?: number | undefined;
   /** The latest start of such a saga. */
