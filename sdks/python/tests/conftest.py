@@ -5,6 +5,7 @@ import socket
 import subprocess
 import tempfile
 import uuid
+from collections.abc import Generator, Iterator
 from pathlib import Path
 
 import psycopg
@@ -13,6 +14,14 @@ import pytest
 from support import until
 from ticketrail_client.postgres import install
 from ticketrail_client.testing import Server
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Some tests log lone surrogates, which pytest-xdist cannot pass between its processes."""
+    report = yield
+    report.sections = [(title, text.encode(errors="backslashreplace").decode()) for title, text in report.sections]
+    return report
 
 
 @pytest.fixture(scope="session")
@@ -63,7 +72,7 @@ def postgres():
 
 
 @pytest.fixture
-def rail_database_url(postgres: str, name: str) -> str:
+def rail_database_url(postgres: str, name: str) -> Iterator[str]:
     """A database of this test alone, with the outbox, the inbox and a table `effects`."""
     with psycopg.connect(f"{postgres} dbname=postgres", autocommit=True) as db:
         db.execute(f"CREATE DATABASE {name}")
@@ -71,4 +80,7 @@ def rail_database_url(postgres: str, name: str) -> str:
     install(url)
     with psycopg.connect(url) as db:
         db.execute("CREATE TABLE effects (key text)")
-    return url
+    yield url
+    # Files that have not reached the disk yet are much faster to remove.
+    with psycopg.connect(f"{postgres} dbname=postgres", autocommit=True) as db:
+        db.execute(f"DROP DATABASE {name} WITH (FORCE)")
