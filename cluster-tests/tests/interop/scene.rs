@@ -1,6 +1,6 @@
 //! The server of a test, and the programs that are run against it.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};

@@ -7,10 +7,10 @@ use std::time::{Duration, SystemTime};
 use ticketrail_proto::methods::queue_service;
 use ticketrail_proto::v1;
 
+use crate::Found;
 use crate::cancel::MessageRef;
 use crate::message::{MessageInfo, MessageState, NewMessage};
 use crate::receive::ReceiveCall;
-use crate::report::Found;
 use crate::send::{self, SendCall, Sent};
 use crate::{Batch, Client, Consumer, Error, Producer, Worker};
 

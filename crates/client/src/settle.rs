@@ -9,7 +9,16 @@ use ticketrail_proto::v1::settlement::Verdict;
 
 use crate::call::Attempt;
 use crate::position::{Batch, Position};
-use crate::{Client, Delivery, Error, Reason, Refusal, Report, retry, wire};
+use crate::{Client, Delivery, Error, Reason, Refusal, retry, wire};
+
+/// What a handler has reported of a message.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct HandlerReport {
+    /// Its last progress; empty: none.
+    pub(crate) progress: Bytes,
+    /// The stack trace of its failure; empty: none.
+    pub(crate) stack_trace: String,
+}
 
 /// A settlement with more data than this, in bytes, gets a request of its own. The server may refuse it, because this
 /// is far above the limits for code and text. And large outputs should not pile up in one request.
@@ -144,7 +153,7 @@ impl Settlement {
     }
 
     /// Adds what the handler has reported. An ack has no use for it.
-    pub(crate) fn reporting(mut self, report: Report) -> Self {
+    pub(crate) fn reporting(mut self, report: HandlerReport) -> Self {
         match &mut self.wire.verdict {
             Some(
                 Verdict::Retry(v1::Retry { progress, stack_trace, .. })

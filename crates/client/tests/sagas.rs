@@ -9,7 +9,6 @@ use std::time::{Duration, SystemTime};
 use ticketrail_client::saga::{Definition, Phase, SagaPartResult, Step, StepState};
 use ticketrail_client::{Client, Error, Part, Reason, RetryPolicy};
 use ticketrail_proto::v1;
-use ticketrail_proto::v1::cluster_service_server::ClusterServiceServer;
 use ticketrail_proto::v1::commit_service_server::{CommitService, CommitServiceServer};
 use ticketrail_proto::v1::complete_step_request::Outcome;
 use ticketrail_proto::v1::queue_service_server::{QueueService, QueueServiceServer};
@@ -206,7 +205,6 @@ async fn shop() -> (Client, Server) {
     // Ends with the test's runtime.
     let serving = tonic::transport::Server::builder()
         .add_service(QueueServiceServer::new(server.clone()))
-        .add_service(ClusterServiceServer::new(server.clone()))
         .add_service(CommitServiceServer::new(server.clone()))
         .add_service(SagaServiceServer::new(server.clone()));
     tokio::spawn(serving.serve_with_incoming(TcpListenerStream::new(listener)));

@@ -1,7 +1,7 @@
 //! A row of the outbox, as a message, an event or a change of a saga.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use ticketrail_client::outbox::{Change, add_row_header};

@@ -7,7 +7,7 @@
 //! ```
 
 use std::process::ExitCode;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, ScopedJoinHandle};
 
 use crate::ignored::{GATE_TOOLS, Suite};
@@ -31,7 +31,7 @@ pub(crate) fn run(workspace: &Workspace) -> ExitCode {
     let mut report = Report::default();
     let sdks = &Sdks::prepare(workspace, &Sdk::ALL, &mut report);
     thread::scope(|threads| {
-        let (tests_are_built, wait_for_build) = channel();
+        let (tests_are_built, wait_for_build) = sync_channel(1);
         let testing = threads.spawn(|| reported(|report| readme_tests(workspace, tests_are_built, report)));
         let building = threads.spawn(|| {
             at_lowest_priority(|report| {
@@ -66,14 +66,14 @@ pub(crate) fn run(workspace: &Workspace) -> ExitCode {
 }
 
 /// Runs the README's test command, and sends to `built` once its first test program starts.
-fn readme_tests(workspace: &Workspace, built: Sender<()>, report: &mut Report) {
+fn readme_tests(workspace: &Workspace, built: SyncSender<()>, report: &mut Report) {
     let mut command = workspace.cargo("xtask");
     command.arg("test");
     let show = |line: &str| {
         println!("{line}");
         if line.starts_with("running ") {
             // Only the first one is waited for.
-            let _ = built.send(());
+            let _ = built.try_send(());
         }
     };
     report.tests("cargo xtask test", || Ok(Ran::of(command, show).tally()));

@@ -1,7 +1,6 @@
 //! All files of the repository, as text.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
 use std::path::Path;
 
 use crate::rust_text::{RustText, take_apart};
@@ -93,12 +92,6 @@ impl Tree {
     /// The file at `path`.
     pub(crate) fn file(&self, path: &str) -> Option<&File> {
         self.files.get(path)
-    }
-
-    /// The paths that begin with `start`.
-    pub(crate) fn starting_with<'a>(&'a self, start: &'a str) -> impl Iterator<Item = &'a str> {
-        let from_there = self.files.range::<str, _>((Bound::Included(start), Bound::Unbounded));
-        from_there.map(|(path, _)| path.as_str()).take_while(move |path| path.starts_with(start))
     }
 
     /// Whether there is a file or folder at `path`.

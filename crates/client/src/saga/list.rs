@@ -120,7 +120,7 @@ impl IntoFuture for ListCall {
 }
 
 /// A page of sagas.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 #[non_exhaustive]
 pub struct SagaPage {
     /// The sagas, with their [current steps](SagaInfo::current), but without other steps, events and payloads.

@@ -9,7 +9,8 @@ use tokio::sync::watch;
 
 use super::TaskError;
 use crate::saga::SagaTimes;
-use crate::{Delivery, Report, retry};
+use crate::settle::HandlerReport;
+use crate::{Delivery, retry};
 
 /// The maximum size of a progress, in bytes.
 const PROGRESS: usize = 1 << 10;
@@ -48,7 +49,7 @@ struct State {
     /// The progress of earlier attempts.
     earlier_progress: Bytes,
     /// What this attempt has reported.
-    report: Report,
+    report: HandlerReport,
 }
 
 /// Counts as unfinished work.
@@ -183,7 +184,7 @@ impl TaskContext {
         self.0.send_modify(|state| state.earlier_progress.clear());
     }
 
-    pub(super) fn report(&self) -> Report {
+    pub(super) fn report(&self) -> HandlerReport {
         self.0.borrow().report.clone()
     }
 
@@ -233,7 +234,7 @@ impl TaskContext {
             saga_times: delivery.saga_times,
             is_check: delivery.is_check,
             earlier_progress: delivery.progress.clone(),
-            report: Report::default(),
+            report: HandlerReport::default(),
         }))
     }
 

@@ -22,6 +22,7 @@ use super::{OUTPUT, Output, Task, TaskContext, TaskError, failure};
 use crate::error::{Error, Reason};
 use crate::outage::Report;
 use crate::receive::Delivery;
+use crate::settle::settle_one;
 use crate::{Commit, Settled, Settlement};
 
 /// How a delivery ended.
@@ -306,6 +307,17 @@ impl<'a> Job<'a> {
         loop {
             let settling = self.shared.settlements.send(settlement.clone().into_wire(), self.lease.ends());
             let result = self.lease.during(settling).await;
+            if !self.tries_again(result.as_ref().err()).await {
+                return result;
+            }
+        }
+    }
+
+    /// The same in a request of its own, because the server may refuse the whole request for it.
+    async fn settle_alone(&mut self, settlement: Settlement) -> Result<Settled, Error> {
+        loop {
+            // Few jobs need this large future.
+            let result = self.lease.during(Box::pin(settle_one(self.delivery.client(), settlement.clone()))).await;
             if !self.tries_again(result.as_ref().err()).await {
                 return result;
             }

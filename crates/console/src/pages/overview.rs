@@ -63,7 +63,7 @@ impl Seen {
     fn new(reading: Arc<Reading>) -> Self {
         Self {
             reading,
-            stuck: Ok(SagaPage { sagas: Vec::new(), next: None }),
+            stuck: Ok(SagaPage::default()),
             failing: Ok(Vec::new()),
             definitions: Ok(Vec::new()),
             dependencies: Ok(Vec::new()),
@@ -673,7 +673,7 @@ mod tests {
             QueueRow { namespace: "shop".to_owned(), oldest: hour, ..row("elsewhere") },
         ];
         let mut seen = seen(&[true, false, true], queues);
-        seen.stuck = Ok(SagaPage { sagas: vec![saga()], next: None });
+        seen.stuck.as_mut().expect("a page").sagas.push(saga());
         let text = page(&look(), &seen).into_string();
         let needs = text.split("<dl").next().unwrap_or_default();
         let expected = [

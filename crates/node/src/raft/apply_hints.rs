@@ -2,7 +2,6 @@
 //! due. These are hints that can be read from the state again. So they are merged, and need no queue.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
@@ -113,7 +112,6 @@ impl Default for ApplyHints {
             digest: DigestSampler::default(),
             watches: Watches::default(),
             seal: SealWatch::default(),
-            repeated: Arc::default(),
             stopwatch: Stopwatch::default(),
         }
     }

@@ -97,7 +97,7 @@ impl Row for StuckLine {
 
 #[cfg(test)]
 mod tests {
-    use ticketrail_client::saga::{Phase, SagaEvent, StepStatus};
+    use ticketrail_client::saga::{Phase, SagaEvent};
 
     use super::*;
     use crate::view::saga_waits::tests::{at, saga, step, step_with};
