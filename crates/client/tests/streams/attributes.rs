@@ -132,9 +132,12 @@ async fn a_path_to_another_inbox_is_taken_back_or_refused() {
 }
 
 #[test]
+#[ignore = "needs PostgreSQL"]
 fn a_path_is_taken_back_also_with_settings_from_the_environment() {
     let mut again = std::process::Command::new(std::env::current_exe().expect("this program"));
-    again.args(["--exact", "attributes::a_path_to_another_inbox_is_taken_back_or_refused"]).env("PGTZ", "UTC");
+    again
+        .args(["--ignored", "--exact", "attributes::a_path_to_another_inbox_is_taken_back_or_refused"])
+        .env("PGTZ", "UTC");
     let said = String::from_utf8(again.output().expect("a run").stdout).expect("text");
     assert!(said.contains("ok. 1 passed"), "{said}");
 }

@@ -171,7 +171,7 @@ impl Victim {
         let places = format!("{} {}", shop.server.address, shop.database.config());
         let test = format!("transactions::{test}");
         let mut command = Command::new(program);
-        command.args(["--exact", &test]).env(VICTIM, places).stdout(Stdio::null());
+        command.args(["--include-ignored", "--exact", &test]).env(VICTIM, places).stdout(Stdio::null());
         Self(command.spawn().expect("a process"))
     }
 
