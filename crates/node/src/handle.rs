@@ -480,6 +480,8 @@ impl Handle {
     pub async fn serving(&self) {
         let (mut lead, mut raft_status) = (self.first().lead.clone(), self.first().raft_status.clone());
         let (mut opened, mut cut_off) = (self.first().sessions.opened(), self.first().cut_off.clone());
+        // A follower may have its session before it has applied the switch to a format that is served.
+        let mut applied = self.first().hints.progress();
         while !self.first().serves() && self.first().broken.reason().is_none() {
             tokio::select! {
                 // These fail only when the node has stopped.
@@ -487,6 +489,7 @@ impl Handle {
                 changed = raft_status.changed() => if changed.is_err() { return },
                 changed = opened.changed() => if changed.is_err() { return },
                 Ok(()) = cut_off.changed() => {}
+                Ok(()) = applied.changed() => {}
                 _ = self.first().broken.wait() => {}
             }
         }

@@ -61,6 +61,27 @@ async fn a_leader_does_not_switch_an_old_state_beside_an_older_member() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_follower_begins_to_serve_when_it_applies_the_switch() {
+    let net = Net::default();
+    let mut leader = Leader::start(&net, simulated()).await;
+    // The follower reads this state.
+    leader.state = state_in(11);
+    let follower = Follower::start(&net, NodeConfig { node_id: 2, ..simulated() }, &leader);
+    let handle = follower.handle.clone();
+    let serving = tokio::spawn(async move { handle.serving().await });
+    until("a session", || follower.shared.sessions.has_any()).await;
+    pass_async(Duration::from_secs(1)).await;
+    assert!(!serving.is_finished());
+
+    let switched = AnyState::new(state_in(NEWEST)).checkpoint().expect("a checkpoint");
+    AnyState::new(leader.state.clone()).install(&switched).expect("an installation");
+    follower.shared.hints.reached();
+    timeout(Duration::from_secs(1), serving).await.expect("a follower that serves").expect("no panic");
+    follower.stop().await;
+    leader.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_follower_with_an_old_state_serves_nobody_and_ends_if_its_leader_is_older() {
     let net = Net::default();
     let mut leader = Leader::start(&net, simulated()).await;
