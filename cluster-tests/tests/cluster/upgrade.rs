@@ -20,11 +20,21 @@ fn ask(server: &Server, line: &str) -> anyhow::Result<Value> {
     Ok(serde_json::from_slice(&output.stdout)?)
 }
 
+/// Today's name of a key that the old `rail` has printed.
+fn renamed(key: &str) -> &str {
+    match key {
+        "due_at" => "available_at",
+        "line" => "group_position",
+        "at" => "dead_lettered_at",
+        key => key,
+    }
+}
+
 /// Whether `new` says all that `old` says. It may have more fields.
 fn includes(new: &Value, old: &Value) -> bool {
     match (new, old) {
         (Value::Object(_), Value::Object(old)) => old.iter().all(|(field, old)| {
-            new.get(field).is_some_and(|new| match field.as_str() {
+            new.get(renamed(field)).is_some_and(|new| match field.as_str() {
                 // The lease runs on from the moment at which the server leads.
                 "remaining_ms" => {
                     new.as_i64().zip(old.as_i64()).is_some_and(|(new, old)| (0..60_000).contains(&(old - new)))
