@@ -13,6 +13,8 @@ use ticketrail_proto::v1::admin_service_client::AdminServiceClient;
 use ticketrail_proto::{metadata, v1};
 use tokio::runtime::Runtime;
 
+use crate::turns;
+
 /// Three nodes, which all advertise the address of a fourth that is a cluster of its own.
 fn beside_another_cluster() -> anyhow::Result<(Cluster, Server, TempDir)> {
     let dir = tempfile::tempdir()?;
@@ -37,6 +39,7 @@ async fn ready(url: &str, queue: &str) -> anyhow::Result<u64> {
 
 #[test]
 fn rail_changes_and_shows_only_the_cluster_that_it_was_given() -> anyhow::Result<()> {
+    let _turn = turns::together();
     let (mut cluster, other, _dir) = beside_another_cluster()?;
     let (runtime, at) = (Runtime::new()?, cluster.follower()?);
     runtime.block_on(async {
@@ -80,6 +83,7 @@ async fn hint(url: String) -> anyhow::Result<[Option<String>; 2]> {
 
 #[test]
 fn a_hint_has_the_clusters_id_and_leads_a_client_to_the_leader() -> anyhow::Result<()> {
+    let _turn = turns::together();
     let (cluster, runtime) = (Cluster::start(&[])?, Runtime::new()?);
     let follower = cluster.node(cluster.follower()?)?;
     cluster.until("a hint", |cluster| {
@@ -95,6 +99,7 @@ fn a_hint_has_the_clusters_id_and_leads_a_client_to_the_leader() -> anyhow::Resu
 
 #[test]
 fn without_hints_a_follower_serves_every_kind_of_call() -> anyhow::Result<()> {
+    let _turn = turns::together();
     let (mut cluster, runtime) = (Cluster::start(&["--leader-hints", "false"])?, Runtime::new()?);
     let at = cluster.follower()?;
     let url = cluster.node(at)?.server.url();

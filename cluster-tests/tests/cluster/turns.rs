@@ -1,9 +1,28 @@
 //! Tests that measure run one at a time; the others share the machine. The lock is for `cargo test`. Under nextest, which runs the
 //! ignored tests, each test is a process, and the group `timed` in `.config/nextest.toml` does the same.
 
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Condvar, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 static TURNS: RwLock<()> = RwLock::new(());
+
+/// How many tests may share the machine. Each starts several nodes, which miss their own deadlines if too many start at once.
+const MAX_SHARING: usize = 3;
+
+/// How many tests share it now.
+static SHARING: Mutex<usize> = Mutex::new(0);
+static ONE_HAS_ENDED: Condvar = Condvar::new();
+
+/// A turn beside others, which ends when this is dropped.
+pub(crate) struct SharedTurn {
+    _not_alone: RwLockReadGuard<'static, ()>,
+}
+
+impl Drop for SharedTurn {
+    fn drop(&mut self) {
+        *SHARING.lock().unwrap_or_else(PoisonError::into_inner) -= 1;
+        ONE_HAS_ENDED.notify_one();
+    }
+}
 
 /// Waits for a turn in which no other test that measures runs.
 pub(crate) fn alone() -> RwLockWriteGuard<'static, ()> {
@@ -15,6 +34,9 @@ pub(crate) fn alone() -> RwLockWriteGuard<'static, ()> {
 }
 
 /// Waits for a turn beside others.
-pub(crate) fn together() -> RwLockReadGuard<'static, ()> {
-    TURNS.read().unwrap_or_else(PoisonError::into_inner)
+pub(crate) fn together() -> SharedTurn {
+    let not_alone = TURNS.read().unwrap_or_else(PoisonError::into_inner);
+    let sharing = SHARING.lock().unwrap_or_else(PoisonError::into_inner);
+    *ONE_HAS_ENDED.wait_while(sharing, |tests| *tests == MAX_SHARING).unwrap_or_else(PoisonError::into_inner) += 1;
+    SharedTurn { _not_alone: not_alone }
 }
