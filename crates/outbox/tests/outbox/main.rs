@@ -350,7 +350,7 @@ async fn the_lag_is_a_metric_and_grows_while_nothing_arrives() {
     shop.look.execute(ROW, &[&"orders", &"o-1", &"1"]).await.expect("a row");
     shop.all_is_published().await;
     let metrics = get(&address);
-    for line in ["lag_seconds 0", "waiting_rows 0", "published_total 1", "shards 1"] {
+    for line in ["lag_seconds 0.0", "waiting_rows 0", "published_total 1", "shards 1"] {
         assert!(metrics.contains(&format!("\nticketrail_outbox_{line}\n")), "{line} in {metrics}");
     }
     // What `deploy/` asks for is there.
