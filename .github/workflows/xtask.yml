@@ -59,8 +59,7 @@ jobs:
           ln --symbolic /opt/python/bin/python3 /usr/local/bin/
           mvn --batch-mode org.apache.maven.plugins:maven-dependency-plugin:3.11.0:unpack \
             -Dartifact=org.apache.maven:apache-maven:3.10.3:tar.gz:bin -DoutputDirectory=/opt
-          printf '%s
-' /opt/apache-maven-3.10.3/bin /usr/lib/ccache >>"$GITHUB_PATH"
+          printf '%s\n' /opt/apache-maven-3.10.3/bin /usr/lib/ccache >>"$GITHUB_PATH"
       - run: cargo xtask "$COMMAND"
       - if: inputs.command == 'dist'
         uses: actions/upload-artifact@v4

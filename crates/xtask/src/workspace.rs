@@ -303,6 +303,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs git"]
     fn the_clone_of_the_gate_is_the_checkout_and_keeps_the_times_of_equal_files() -> Result<(), String> {
         let scratch = files::Scratch::new("in-clone")?;
         let [checkout, clone] = ["a checkout", "the clone"].map(|name| scratch.0.join(name));

@@ -177,9 +177,10 @@ async fn a_page_of_queues_counts_as_one_request() {
 }
 
 #[tokio::test]
-async fn a_released_rail_gets_all_queues_or_none() {
+async fn a_caller_that_requires_all_queues_gets_all_or_none() {
     let server = start_with(VIEWER).await;
-    let request = crate::access::with("viewer", ticketrail_proto::v1::ListQueuesRequest::default());
+    let request = ticketrail_proto::v1::ListQueuesRequest { require_all: Some(true), ..Default::default() };
+    let request = crate::access::with("viewer", request);
     let refusal = server.admin().await.list_queues(request).await.expect_err("it would prune by a part");
     assert_eq!(refusal.code(), tonic::Code::PermissionDenied);
     server.stop().await;

@@ -157,7 +157,7 @@ pub(super) const CRATES: &[Row] = &[
     Row {
         package: "ticketrail-outbox",
         uses: &["ticketrail-client", "ticketrail-conninfo"],
-        outside: Some(&["serde", "serde_json", "thiserror", "tokio", "tokio-postgres", "tokio-stream"]),
+        outside: Some(&["base16ct", "serde", "serde_json", "thiserror", "tokio", "tokio-postgres", "tokio-stream"]),
         outside_in_tests: &["nix", "tempfile"],
         never_reaches: &["ticketrail-core", "librocksdb-sys", "openraft", "clap"],
     },
