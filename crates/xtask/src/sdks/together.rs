@@ -125,8 +125,7 @@ pub(crate) fn demo(workspace: &Workspace, rail: &Path, args: &[&String]) -> Resu
     sdks.build(&mut report);
     let demo = quickcart(&sdks, rail, &mut report);
     report.into_result()?;
-    let mut demo =
-        demo.ok_or(format!("expected the toolchains of all SDKs for {POLYGLOT}, but see `skipped:` above"))?;
+    let mut demo = demo.ok_or(format!("expected the toolchains of all SDKs for {POLYGLOT}, but one is missing"))?;
     // Paths in the arguments are the caller's.
     let here = std::env::current_dir().map_err(|error| format!("expected a working directory, but {error}"))?;
     become_program(demo.current_dir(here).args(args))
