@@ -13,8 +13,10 @@ use crate::driver::Sdk;
 use crate::stage::Stage;
 use crate::world::World;
 
-/// How many cases of one SDK run at the same time. They mostly wait.
-const LANES: usize = 2;
+/// How many cases of one SDK run at the same time. They mostly wait, but a driver that gets no core misses their time limits.
+fn lanes(sdks: usize) -> usize {
+    if std::thread::available_parallelism().is_ok_and(|cores| cores.get() >= sdks) { 2 } else { 1 }
+}
 
 /// What a driver can do without, the case that must notice, and what it must say.
 const BITES: [(&str, &str, &str); 3] = [
@@ -72,7 +74,7 @@ pub(crate) fn run(
             }
         };
         std::thread::scope(|scope| {
-            for at in (0..sdks.len()).cycle().take(LANES * sdks.len()) {
+            for at in (0..sdks.len()).cycle().take(lanes(sdks.len()) * sdks.len()) {
                 scope.spawn(move || lane(at));
             }
             if let Some(sdk) = &rail_work {
