@@ -13,10 +13,10 @@ dependencies:
   - kubernetes-helm=4.2.0
   - kubernetes-server=1.34.3
   - mdbook=0.5.2
-  - pip
+  - pip=26.2.1
   - python=3.15.1
   - seaweedfs=4.18
-  - shellcheck
+  - shellcheck=0.11.0
   - pip:
       # The linter and the type checker of `cargo xtask lint`.
       - mypy==2.5.0
