@@ -137,7 +137,7 @@ func TestACommitThatCanNeverSucceedIsNotRetried(t *testing.T) {
 		}
 	}
 	var shown struct {
-		Dead  int
+		Dead  int `json:"dead_letters"`
 		Stats struct{ Failed int }
 	}
 	for shown.Dead < len(messages) {
