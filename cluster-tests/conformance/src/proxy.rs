@@ -106,7 +106,7 @@ pub(crate) struct Seen {
     pub(crate) largest_request: usize,
     /// Those that the proxy has refused for their size.
     pub(crate) too_large: u32,
-    /// Answers that refuse the token.
+    /// Answers that refuse the token, except to `GetCluster`: an SDK asks another node for the leader while an answer is slow.
     pub(crate) unauthenticated: u32,
     pub(crate) lost: u32,
     /// Reads of a saga that are unanswered, now and at most.
@@ -372,7 +372,7 @@ async fn forward(
             head.headers.insert(metadata::CLUSTER, id.parse()?);
         }
     } else {
-        shared.pass_metadata(&mut head.headers)?;
+        shared.pass_metadata(&method, &mut head.headers)?;
     }
     // An error has only headers, and they must end the stream.
     if body.is_end_stream() {
@@ -430,8 +430,8 @@ impl Shared {
     }
 
     /// Replaces the node's hint, so that no client goes around the proxy.
-    fn pass_metadata(&self, headers: &mut HeaderMap) -> anyhow::Result<()> {
-        if headers.get("grpc-status").is_some_and(|code| code == "16") {
+    fn pass_metadata(&self, method: &str, headers: &mut HeaderMap) -> anyhow::Result<()> {
+        if method != "GetCluster" && headers.get("grpc-status").is_some_and(|code| code == "16") {
             self.seen.lock().unauthenticated += 1;
         }
         let (leader, id) = (headers.remove(metadata::LEADER), headers.remove(metadata::CLUSTER));
@@ -495,7 +495,10 @@ impl Reply {
                 Ok(data) => self.unread.extend_from_slice(&data),
                 Err(trailers) if self.method == "Check" => return Ok(Some(trailers)),
                 Err(mut trailers) => {
-                    trailers.trailers_mut().map(|headers| self.shared.pass_metadata(headers)).transpose()?;
+                    trailers
+                        .trailers_mut()
+                        .map(|headers| self.shared.pass_metadata(&self.method, headers))
+                        .transpose()?;
                     return Ok(Some(trailers));
                 }
             }
