@@ -37,6 +37,7 @@ fn judge(made: &Made) -> Result<Report, JudgeError> {
 }
 
 #[test]
+#[ignore = "needs a minute or more"]
 fn legal_histories_are_green() -> anyhow::Result<()> {
     for seed in 0..200 {
         let (clients, queues, backlog) = (3 + seed % 9, 1 + seed % 3, 20 + 40 * (seed % 5));

@@ -123,6 +123,7 @@ fn refuse(world: &World<'_>, pairs: &[(&String, &String)], is_refused: bool) {
 
 /// A run is repeatable only if no other runtime in its process takes task ids meanwhile, so these are one test.
 #[test]
+#[ignore = "needs a minute or more"]
 fn failover() {
     a_killed_leader_is_replaced_at_once_in_one_term();
     so_is_one_that_is_restarted_at_once();

@@ -16,6 +16,7 @@ fn sim(args: &[&str]) -> String {
 
 /// The seeds that once found something and thirty more: nothing is broken, and a sample is told twice alike.
 #[test]
+#[ignore = "needs a minute or more"]
 fn thirty_seeds_break_nothing() {
     let told = sim(&["--seeds", "30"]);
     assert!(told.ends_with(" passed, 0 failed"), "{told}");
@@ -25,6 +26,7 @@ fn thirty_seeds_break_nothing() {
 
 /// The archive through faults, a promotion, and the orders after it. Each bug of these is caught by such a seed.
 #[test]
+#[ignore = "needs a minute or more"]
 fn the_loss_of_a_region_breaks_nothing() {
     let told = sim(&["--region", "--seeds", "10", "--no-regressions"]);
     for met in [
@@ -42,6 +44,7 @@ fn the_loss_of_a_region_breaks_nothing() {
 
 /// Sagas get forgotten undos and corrected queues during faults, and their ledger holds by their last version.
 #[test]
+#[ignore = "needs a minute or more"]
 fn migrations_break_nothing() {
     let told = sim(&["--migrations", "--seeds", "6", "--no-regressions"]);
     for met in ["migrated during faults", "steps moved to another queue", "undos started by a migration"] {
@@ -58,6 +61,7 @@ fn a_crash_at_any_point_harms_no_saga() {
 
 /// One bug in the core, one in snapshots, and one in the durability of the log.
 #[test]
+#[ignore = "needs a minute or more"]
 fn planted_bugs_are_caught() {
     let bugs = ["repeat-runs-again", "snapshot-without-sessions", "answer-before-sync"];
     let told = sim(&[vec!["planted"], bugs.iter().flat_map(|bug| ["--bug", bug]).collect()].concat());

@@ -19,6 +19,7 @@ const BODY: usize = 1 << 10;
 const RESTART: Duration = Duration::from_secs(30);
 
 #[test]
+#[ignore = "needs a minute or more"]
 fn a_backlog_is_not_kept_in_memory_and_not_read_at_a_restart() -> anyhow::Result<()> {
     let _alone = turns::alone();
     let messages: u64 = size("TICKETRAIL_TEST_BACKLOG", 20_000)?;
@@ -53,6 +54,7 @@ fn a_backlog_is_not_kept_in_memory_and_not_read_at_a_restart() -> anyhow::Result
 }
 
 #[test]
+#[ignore = "needs a minute or more"]
 fn a_quiet_node_gives_the_memory_of_a_burst_back() -> anyhow::Result<()> {
     let _together = turns::together();
     let dir = tempfile::tempdir()?;

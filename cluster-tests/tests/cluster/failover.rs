@@ -70,6 +70,7 @@ fn a_killed_leader_is_followed_by_another_one_soon() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs a minute or more"]
 fn no_node_campaigns_while_the_machine_is_saturated() -> anyhow::Result<()> {
     let _alone = turns::alone();
     let seconds: u64 = size("TICKETRAIL_TEST_SATURATION_SECONDS", 8)?;

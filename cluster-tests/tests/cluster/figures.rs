@@ -40,6 +40,7 @@ fn until_digests_agree(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs a minute or more"]
 fn a_backlog_is_not_kept_in_memory_and_not_read_at_a_restart() -> anyhow::Result<()> {
     let _alone = turns::alone();
     let messages: u64 = size("TICKETRAIL_TEST_CLUSTER_BACKLOG", 20_000)?;

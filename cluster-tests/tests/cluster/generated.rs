@@ -30,6 +30,7 @@ const PATIENCE: Duration = Duration::from_millis(300);
 const WITNESS: &str = "witness";
 
 #[test]
+#[ignore = "needs a minute or more"]
 fn generated_requests_harm_nobody() -> anyhow::Result<()> {
     let _turn = turns::together();
     let seconds = size("TICKETRAIL_TEST_GENERATED_SECONDS", 8)?;

@@ -107,12 +107,14 @@ fn two_die(leads: bool) -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs a minute or more"]
 fn a_follower_that_is_left_alone_says_so_on_all_screens() -> anyhow::Result<()> {
     let _turn = turns::together();
     two_die(false)
 }
 
 #[test]
+#[ignore = "needs a minute or more"]
 fn a_leader_that_is_left_alone_says_so_on_all_screens() -> anyhow::Result<()> {
     let _turn = turns::together();
     two_die(true)

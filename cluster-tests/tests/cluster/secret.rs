@@ -11,6 +11,7 @@ use crate::turns;
 const REFUSAL: &str = "expected the other end to know the secret that this node has";
 
 #[test]
+#[ignore = "needs a minute or more"]
 fn a_node_with_another_secret_is_kept_out_until_it_has_the_right_one() -> anyhow::Result<()> {
     let _turn = turns::together();
     let mut cluster = Cluster::start(&[])?;

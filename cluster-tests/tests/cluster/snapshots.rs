@@ -38,6 +38,7 @@ fn until_arrived(cluster: &Cluster, at: usize, bytes: u64) -> anyhow::Result<()>
 }
 
 #[test]
+#[ignore = "needs a minute or more"]
 fn a_snapshot_survives_the_death_of_who_receives_it_and_of_who_sends_it() -> anyhow::Result<()> {
     let _turn = turns::together();
     let kills: u64 = size("TICKETRAIL_TEST_SNAPSHOT_KILLS", 2)?;

@@ -9,6 +9,7 @@ use ticketrail_poll::{DEADLINE, poll};
 use crate::turns;
 
 #[test]
+#[ignore = "needs a minute or more"]
 fn a_server_reads_its_whole_program() -> anyhow::Result<()> {
     let _turn = turns::together();
     let (dir, size) = (tempfile::tempdir()?, rail()?.metadata()?.len());

@@ -109,6 +109,7 @@ fn switch(archive: &Archive, old: &Cluster, new: &mut Cluster) -> anyhow::Result
 }
 
 #[test]
+#[ignore = "needs a minute or more"]
 fn a_switchover_under_load_loses_and_doubles_nothing_in_either_direction() -> anyhow::Result<()> {
     let _turn = turns::together();
     let (mut east, mut west, runtime) = (Cluster::start(&[])?, Cluster::of(3, &[])?, Runtime::new()?);

@@ -96,6 +96,7 @@ fn a_slow_subscription_holds_up_nobody() -> anyhow::Result<()> {
 }
 
 #[test]
+#[ignore = "needs a minute or more"]
 fn a_large_event_is_stored_once_for_64_subscriptions() -> anyhow::Result<()> {
     let _turn = turns::together();
     let mut cluster = Cluster::start(&[])?;

@@ -500,7 +500,7 @@ impl ClientBuilder {
     }
 
     /// Gets the token from `source`, which should cache it: at most once a second while the client is in use, and when the server has
-    /// refused it. `source` is told which token was refused. If it returns that token again, the refusal stands.
+    /// refused it. Its argument has the refused token. If it returns that token again, the refusal stands.
     ///
     /// [`ClientBuilder::connect`] waits for the first token. After that, `source` runs on a thread of its own, one call at a time, so
     /// it should have a timeout. While it runs or fails, the last token stays in use.

@@ -1,12 +1,14 @@
 //! `cargo xtask ci`: which steps the gate runs, and which of them side by side (ADR 0049).
 //!
 //! ```text
-//! ┬─ cargo xtask test: build ─┬─ run ─ ignored tests ─┬─ the SDKs' unit tests ─ baselines ─┬─ conformance
-//! ├─ install the tools ───────┴┄ lints ┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄│┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┘
+//! ┬─ cargo xtask test: build ─┬─ run ─ ignored tests ─┬─ the SDKs' unit tests ─ baselines ─┬─ conformance ─┐
+//! ├─ install the tools ───────┼┄ lints ┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄│┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┘               │
+//! │                           └┄ simulations ┄┄┄┄┄┄┄┄┄│┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┘
 //! └┄ SDKs: lints, build ┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┘                 ┄ at the lowest priority
 //! ```
 
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::{self, ScopedJoinHandle};
 
@@ -46,13 +48,21 @@ pub(crate) fn run(workspace: &Workspace) -> ExitCode {
         }
         // Only one cargo can build at a time, and the tests go first. An error means that they have ended.
         let _ = wait_for_build.recv();
-        let suite = Suite::build(workspace, &mut report);
-        let rail = suite.as_ref().map(|suite| suite.rail.clone());
+        let suite = Arc::new(Suite::build(workspace, &mut report));
+        let rail = suite.as_ref().as_ref().map(|suite| suite.rail.clone());
         let linting = threads.spawn(move || {
             at_lowest_priority(|report| {
                 rail.inspect(|rail| sdks::build_conformance(sdks, rail, report));
                 lints(workspace, report);
             })
+        });
+        let simulating = threads.spawn({
+            let suite = Arc::clone(&suite);
+            move || {
+                at_lowest_priority(|report| {
+                    suite.iter().for_each(|suite| suite.run("simulations", "simulations", |_| {}, report))
+                })
+            }
         });
         join(testing, &mut report);
         suite.iter().for_each(|suite| suite.run("ignored tests", "gate", |_| {}, &mut report));
@@ -61,6 +71,7 @@ pub(crate) fn run(workspace: &Workspace) -> ExitCode {
         baselines::check(workspace, sdks, &mut report);
         join(linting, &mut report);
         suite.iter().for_each(|suite| sdks::add_conformance(&built, &suite.rail, true, &mut report));
+        join(simulating, &mut report);
     });
     report.finish()
 }

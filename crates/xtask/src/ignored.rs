@@ -18,8 +18,8 @@ use crate::workspace::{Profile, RAIL_BIN, Workspace, succeeds};
 /// The help text.
 pub(crate) const USAGE: &str = "\
 Installs the tools of .ci/install, and runs the Rust tests that `cargo test` ignores: those that need PostgreSQL, a
-browser, another toolchain or root. The arguments go to `cargo nextest run`, such as a part of a test's name.
-The gate runs most of these tests, and `cargo xtask soak ignored` all of them.
+browser, another toolchain, root or minutes of time. The arguments go to `cargo nextest run`, such as a part of a
+test's name. The gate runs most of these tests, and `cargo xtask soak ignored` all of them.
 ";
 
 /// The parts of `.ci/install` that the gate's ignored tests need.

@@ -10,8 +10,8 @@ use crate::workspace::Workspace;
 /// The help text.
 pub(crate) const USAGE: &str = "\
 Installs g++, make and libclang if they are missing, runs `cargo test --workspace`, and ends with `N passed, N failed`.
-Tests that need more, such as PostgreSQL, a browser or root, are ignored with that reason. `cargo xtask ignored` runs
-them, and so does the gate.
+Tests that need more, such as PostgreSQL, a browser, root or minutes of time, are ignored with that reason.
+`cargo xtask ignored` runs them, and so does the gate.
 ";
 
 /// Runs all tests that are not ignored, and prints the summary line.

@@ -455,6 +455,7 @@ impl Traffic {
 }
 
 #[test]
+#[ignore = "needs a minute or more"]
 fn random_traffic_is_what_the_model_says() {
     let (mut requests, mut unsure) = (0, 0);
     let mut failed = Vec::new();

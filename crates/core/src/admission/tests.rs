@@ -120,6 +120,7 @@ fn enqueues() -> Vec<Vec<Enqueue>> {
 }
 
 #[test]
+#[ignore = "needs a minute or more"]
 fn what_is_refused_early_is_what_apply_refuses_as_a_whole() {
     let mut world = World::new();
     let ack = world.ack();

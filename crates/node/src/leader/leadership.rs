@@ -208,7 +208,7 @@ impl LeadershipTask {
     /// The format for the first group, whose state is new or too old to be served. Fails if a member shows that this is a rolling upgrade
     /// of an old cluster: the switch would take away its rollback unasked.
     ///
-    /// A member that stays silent is not waited for, since the cluster would serve nobody meanwhile. It must come back with this version.
+    /// It does not wait for a silent member, because the cluster would be down meanwhile. That member must come back with this version.
     async fn format_of_members(&self, has_data: bool) -> Result<u32, String> {
         let all_heard = async {
             while self.peers.common_format().is_none() {
