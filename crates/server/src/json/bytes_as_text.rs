@@ -6,8 +6,8 @@ use base64::engine::general_purpose::STANDARD;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use serde_json::Value;
 
-/// The fields that have what people write.
-const WRITTEN: [&str; 4] = ["body", "input", "output", "note"];
+/// The fields of bytes that only programs read. All others have what people write.
+const TOKENS: [&str; 2] = ["lease_token", "token"];
 
 /// Turns the text in a request into base64.
 pub(super) fn read(message: &MessageDescriptor, value: &mut Value) {
@@ -41,7 +41,7 @@ fn change_field(field: &FieldDescriptor, value: &mut Value, change: &dyn Fn(&str
     } else if let (true, Value::Object(entries), Kind::Message(entry)) = (field.is_map(), &mut *value, field.kind()) {
         let kind = entry.map_entry_value_field().kind();
         entries.values_mut().for_each(|item| change_one(&kind, item, change));
-    } else if !matches!(field.kind(), Kind::Bytes) || WRITTEN.contains(&field.name()) {
+    } else if !TOKENS.contains(&field.name()) {
         change_one(&field.kind(), value, change);
     }
 }

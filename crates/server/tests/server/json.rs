@@ -37,6 +37,12 @@ async fn a_message_is_sent_received_and_acked_in_json() {
     );
     // A lease token is no text, and stays in base64.
     let token = delivery["leaseToken"].as_str().expect("a token");
+    let extend = json!({ "extensions": [{ "leaseToken": token, "progress": "1200" }] });
+    assert_eq!(call(&server, "QueueService/Extend?text", extend).await.0, 200);
+    for (path, progress) in [("QueueService/Get?text", "1200"), ("QueueService/Get", "MTIwMA==")] {
+        let (_, found) = call(&server, path, json!({ "messageId": id })).await;
+        assert_eq!(found["message"]["progress"], progress, "{found}");
+    }
     let ack = |token: &str| json!({ "settlements": [{ "leaseToken": token, "ack": {} }] });
     let (status, answer) = call(&server, "QueueService/Settle", ack(token)).await;
     assert_eq!((status, answer["results"][0]["acked"].is_object()), (200, true), "{answer}");
