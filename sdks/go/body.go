@@ -8,23 +8,6 @@ import (
 	"strings"
 )
 
-// A Payload is an encoded body or output. Like a []byte, it is sent as it is.
-type Payload []byte
-
-// Decode stores the payload in the value that target points to, as a handler's body is decoded without a [Codec]. An empty payload, such as
-// the output of a step that has none, leaves the value unchanged.
-//
-// A handler can return the error as it is. It asks for a retry, because the handler may have had an effect by then.
-func (p Payload) Decode(target any) error {
-	if len(p) == 0 {
-		return nil
-	}
-	if err := (bodies{}).decode(p, "", target); err != nil {
-		return Retry("DECODE", err)
-	}
-	return nil
-}
-
 // A Codec turns values into bodies and back. See [WithCodec].
 type Codec interface {
 	// ContentType is the content type of what Marshal returns.
@@ -82,7 +65,7 @@ func (b bodies) decode(body []byte, contentType string, target any) error {
 		*target = body
 		return nil
 	case *Payload:
-		*target = body
+		*target = b.payload(body)
 		return nil
 	}
 	if b.codec != nil {

@@ -1,7 +1,6 @@
 package ticketrail
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -32,7 +31,7 @@ type contract struct {
 	key, undoKey string
 	epoch        int64
 	inDoubt      bool
-	ownOutput    []byte
+	ownOutput    Payload
 }
 
 // newCall returns the call for one run of a handler.
@@ -41,7 +40,7 @@ func (c *contract) newCall() *Call {
 	if step.ForwardKey, step.IdempotencyKey = c.key, c.key; step.Undo {
 		step.IdempotencyKey = c.undoKey
 	}
-	return &Call{SagaStep: *step, Task: c.job.task, Epoch: c.epoch, InDoubt: c.inDoubt, OwnOutput: bytes.Clone(c.ownOutput)}
+	return &Call{SagaStep: *step, Task: c.job.task, Epoch: c.epoch, InDoubt: c.inDoubt, OwnOutput: c.ownOutput.clone()}
 }
 
 // change changes the step's record, and returns the new one.
@@ -159,7 +158,7 @@ func (c *contract) beginUndo(ctx context.Context) (needed bool, _ outcome, _ err
 	c.epoch = undoing.epoch
 	if undoing.result != nil {
 		done, err := decodeResult(undoing.result)
-		c.ownOutput = done.output
+		c.ownOutput = c.participant.client.bodies.payload(done.output)
 		return err == nil, outcome{}, err
 	}
 	c.inDoubt = true

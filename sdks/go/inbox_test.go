@@ -15,7 +15,7 @@ import (
 func contractOf(inbox Inbox, started time.Time) *contract {
 	key := &wire.SagaKey{Namespace: "shop", Definition: "order", Id: "o-1"}
 	saga := &wire.SagaDelivery{Saga: key, Step: "pay", StartedAt: timestamppb.New(started)}
-	return &contract{participant: NewParticipant(nil, inbox), job: &job{saga: saga, task: newTask(&wire.Delivery{Saga: saga})}}
+	return &contract{participant: NewParticipant(&Client{}, inbox), job: &job{saga: saga, task: newTask(&wire.Delivery{Saga: saga}, bodies{})}}
 }
 
 func TestEachSagaWithAnIDHasItsOwnKeys(t *testing.T) {

@@ -60,7 +60,7 @@ func (w *worker) newJob(delivery *wire.Delivery, leasedAt time.Time) *job {
 	outboxRow := takeRow(delivery.Message)
 	j := &job{
 		outboxRow: outboxRow, saga: delivery.Saga,
-		worker: w, id: delivery.Message.GetId(), task: newTask(delivery), body: delivery.Message.GetBody(),
+		worker: w, id: delivery.Message.GetId(), task: newTask(delivery, w.client.bodies), body: delivery.Message.GetBody(),
 		sagaID: delivery.Saga.GetSaga().GetId(), traceParent: delivery.Message.GetHeaders()[traceParent],
 		token: delivery.LeaseToken, keepsSlot: delivery.Limited || delivery.Saga != nil,
 		counted: delivery.GetLeaseCounted(), holdsKey: delivery.HoldsKey,
@@ -249,7 +249,7 @@ func timedOut(timeout time.Duration) *TaskError {
 func (j *job) timed(ctx context.Context, until deadline, handle boundHandler) (outcome, error) {
 	timeout := j.worker.timeout
 	if timeout == 0 {
-		return handle(ctx)
+		return unlessStopped(ctx, handle)
 	}
 	// Without a breaker, nothing would ever end the holds of a message that always hangs.
 	overdue := timedOut(timeout)
@@ -260,8 +260,7 @@ func (j *job) timed(ctx context.Context, until deadline, handle boundHandler) (o
 }
 
 // within runs a handler under a deadline. At the deadline, overdue becomes the job's verdict, although the handler may go on.
-// With a counted lease, the verdict waits until the handler returns. A late success is still returned, so that an inbox records it.
-// A handler that has been told to stop does not begin.
+// With a counted lease, the verdict waits until the handler returns.
 func within[T any](
 	ctx context.Context, j *job, deadline time.Time, overdue error, handle func(context.Context) (T, error),
 ) (result T, err error) {
@@ -281,13 +280,20 @@ func within[T any](
 			j.worker.update(func() { j.late = overdue })
 		}
 	}()
-	if err = ctx.Err(); err == nil {
-		result, err = handle(ctx)
-	}
+	result, err = unlessStopped(ctx, handle)
 	if err != nil && !time.Now().Before(deadline) {
 		err = overdue
 	}
 	return result, err
+}
+
+// unlessStopped runs a handler, unless it has been told to stop. If it is told meanwhile, it fails even if it returns no error,
+// because its work may be unfinished.
+func unlessStopped[T any](ctx context.Context, handle func(context.Context) (T, error)) (result T, err error) {
+	if err = ctx.Err(); err == nil {
+		result, err = handle(ctx)
+	}
+	return result, cmp.Or(err, ctx.Err())
 }
 
 // whileOverdue runs from a handler's deadline until it has returned.

@@ -57,7 +57,7 @@ func (c *Client) WaitResult(ctx context.Context, message MessageRef) (Payload, e
 		return out.Outcome != nil || out.Message.GetMessage().GetDeadLetter() != nil, err
 	})
 	if err != nil || out.Outcome != nil {
-		return out.Outcome.GetOutput(), err
+		return c.bodies.payload(out.Outcome.GetOutput()), err
 	}
 	letter := out.Message.Message.DeadLetter
 	reason := strings.ToLower(strings.TrimPrefix(letter.Reason.String(), "DEAD_LETTER_REASON_"))

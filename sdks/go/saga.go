@@ -195,7 +195,7 @@ func (c *Client) getSaga(ctx context.Context, definition, id string, outputs boo
 	saga.Outputs = map[string]Payload{}
 	for _, step := range out.Saga.GetSteps() {
 		if len(step.Output) > 0 {
-			saga.Outputs[step.Name] = step.Output
+			saga.Outputs[step.Name] = c.bodies.payload(step.Output)
 		}
 	}
 	return saga, nil

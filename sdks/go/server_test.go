@@ -157,33 +157,22 @@ sagas:
       - { name: hold, queue: hold, undo: void, retry: { max_attempts: 1 } }
       - { name: confirm, signal: true }`
 
-func TestAStepThatOutlivesItsTimeoutIsStillRecorded(t *testing.T) {
+func TestAStepThatReturnsAtItsTimeoutIsNotRecordedAsDone(t *testing.T) {
 	ctx, _, client := start(t, order)
-	inbox := ticketrail.NewMemoryInbox()
-	steps := ticketrail.NewParticipant(client, inbox, ticketrail.WithTimeout(200*time.Millisecond))
-	asked, undone := make(chan struct{}, 1), make(chan string, 1)
-	ticketrail.Step(steps, "hold", func(context.Context, any, *ticketrail.Call) (string, error) {
-		select {
-		case <-asked: // the undo has begun, so the timeout was reported while this handler ran
-		case <-ctx.Done():
-		}
-		return "late", nil
+	p, undone := ticketrail.NewParticipant(client, ticketrail.NewMemoryInbox(), ticketrail.WithTimeout(time.Second)), make(chan string, 1)
+	ticketrail.Step(p, "hold", func(ctx context.Context, _ any, _ *ticketrail.Call) (string, error) {
+		<-ctx.Done()
+		return "unfinished", nil
 	})
-	undos := ticketrail.NewParticipant(client, inbox)
-	undos.Ask("void", func(context.Context, *ticketrail.Call) (bool, error) {
-		asked <- struct{}{}
-		return false, ticketrail.Retry("UNSURE", nil).After(100 * time.Millisecond)
-	})
-	ticketrail.Undo(undos, "void", func(_ context.Context, _ any, call *ticketrail.Call) (any, error) {
-		undone <- fmt.Sprintf("%s %v", call.OwnOutput, call.InDoubt)
+	ticketrail.Undo(p, "void", func(_ context.Context, _ any, call *ticketrail.Call) (any, error) {
+		undone <- fmt.Sprintf("%q %v", call.OwnOutput, call.InDoubt)
 		return nil, nil
 	})
-	background(t, steps.Run)
-	background(t, undos.Run)
+	background(t, p.Run)
 	_, err := client.StartSaga(ctx, ticketrail.Start{Definition: "order", ID: "o-1"})
 	check(t, err)
-	if got := next(ctx, t, undone); got != `"late" false` {
-		t.Errorf("expected an undo with the late output, but got %s", got)
+	if got := next(ctx, t, undone); got != `"" true` {
+		t.Errorf("the undo got %s, want no output and a step in doubt", got)
 	}
 }
 

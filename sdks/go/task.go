@@ -1,7 +1,6 @@
 package ticketrail
 
 import (
-	"bytes"
 	"fmt"
 	"maps"
 	"strconv"
@@ -80,13 +79,13 @@ func (s *SagaStep) ItemIndex() (index int, ok bool) {
 	return index, err == nil
 }
 
-func newTask(delivery *wire.Delivery) *Task {
+func newTask(delivery *wire.Delivery, b bodies) *Task {
 	m := delivery.Message
 	task := &Task{
 		ID: m.GetId(), Queue: m.GetQueue(), ContentType: m.GetContentType(), Type: m.GetType(), Group: m.GetGroup(),
 		CorrelationID: m.GetCorrelationId(), ReplyTo: m.GetReplyTo(), Headers: m.GetHeaders(), Tags: m.GetTags(),
 		Priority: int(m.GetPriority()), EnqueuedAt: m.GetEnqueuedAt().AsTime(),
-		ReceiveCount: int(delivery.ReceiveCount), Failures: int(delivery.Failures), Progress: delivery.Progress,
+		ReceiveCount: int(delivery.ReceiveCount), Failures: int(delivery.Failures), Progress: b.payload(delivery.Progress),
 	}
 	if e := m.GetEvent(); e != nil {
 		task.Event = &EventHeader{Topic: e.Topic, ID: e.EventId, Version: e.Version, Sequence: e.Sequence, Replayed: e.Replayed}
@@ -100,7 +99,7 @@ func newTask(delivery *wire.Delivery) *Task {
 			task.Saga.IdempotencyKey = sagaKey(s, "undo")
 		}
 		for step, output := range s.Outputs {
-			task.Saga.Outputs[step] = output
+			task.Saga.Outputs[step] = b.payload(output)
 		}
 	}
 	return task
@@ -124,7 +123,7 @@ func (t *Task) clone() *Task {
 		step := *t.Saga
 		step.Outputs = maps.Clone(step.Outputs)
 		for name, output := range step.Outputs {
-			step.Outputs[name] = bytes.Clone(output)
+			step.Outputs[name] = output.clone()
 		}
 		copied.Saga = &step
 	}

@@ -111,8 +111,8 @@ func (s *workerSettings) apply(options []WorkerOption) error {
 // has the message retried; see [Permanent] and [Unavailable] for other verdicts. A body that cannot be decoded as a T is
 // dead-lettered with the code DECODE.
 //
-// A handler's context has the values of ctx, but ends only with its timeout, with [ErrLeaseLost] or with [ErrStopped]. If it
-// fails after one of the last two, its message is released, and no failure is counted.
+// A handler's context has the values of ctx, but ends only with its timeout, with [ErrLeaseLost] or with [ErrStopped]. After
+// that, its result does not count. With one of the last two, its message is released, and no failure is counted.
 //
 // When ctx ends, as with [os/signal.NotifyContext], Work stops gracefully and returns nil. That takes at most 6 s more than
 // the drain time. It waits for a cluster that is unavailable, and returns an error only for a wrong setting, for the server's

@@ -153,7 +153,7 @@ func TestACountedLeaseOutlastsTheWorker(t *testing.T) {
 	n.await("extended counted", 1)
 	same(t, "settlements", []int{n.count("settled plain: Release"), n.count("settled counted")}, []int{1, 0})
 	close(proceed)
-	n.await("settled counted: Ack", 1)
+	n.await("settled counted: Release", 1)
 }
 
 func TestClosingReleasesALeaseThatHasOutlastedTheWorker(t *testing.T) {

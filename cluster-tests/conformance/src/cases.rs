@@ -99,6 +99,7 @@ pub(crate) const ALL: &[Case] = &[
     case("lost-work", losses::work),
     case("stop-in-long-poll", stopping::in_long_poll),
     case("stop-after-drain", stopping::after_drain),
+    case("stop-then-return", stopping::then_return),
     case("max-leased", leases::max_leased),
     case("keys", leases::keys),
     case("child-process", leases::child_process),

@@ -172,7 +172,7 @@ impl Settlement {
     }
 
     /// Holds the message for at least this long, if the settlement says that a dependency is unavailable.
-    pub(crate) fn held_for(mut self, delay: Duration) -> Self {
+    pub fn held_for(mut self, delay: Duration) -> Self {
         if let Some(Verdict::Unavailable(unavailable)) = &mut self.wire.verdict {
             unavailable.delay = (!delay.is_zero()).then(|| wire::to_duration(delay));
         }

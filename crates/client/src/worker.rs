@@ -479,7 +479,7 @@ impl Worker {
         F: Future<Output = Result<O, TaskError>> + Send + 'static,
         O: Into<Output> + Send + 'static,
     {
-        self.run_with_context(move |task, _| handler(task), shutdown, std::future::pending()).await
+        self.run_unchecked(move |task, _| handler(task), shutdown, std::future::pending()).await
     }
 
     /// As [`Worker::run`], for handlers whose work does not end when they are dropped, such as a child process. They get a
@@ -511,6 +511,26 @@ impl Worker {
     /// # Errors
     /// As for [`Worker::run`].
     pub async fn run_with_context<H, F, O>(
+        self,
+        handler: H,
+        shutdown: impl Future<Output = ()>,
+        end_drain: impl Future<Output = ()>,
+    ) -> Result<Worked, Error>
+    where
+        H: Fn(Task, TaskContext) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<O, TaskError>> + Send + 'static,
+        O: Into<Output> + Send + 'static,
+    {
+        let checked = move |task, context: TaskContext| {
+            let handling = handler(task, context.clone());
+            async move { context.unless_stopped(handling.await?) }
+        };
+        self.run_unchecked(checked, shutdown, end_drain).await
+    }
+
+    /// As [`Worker::run_with_context`], but acks every success. It is for handlers that cannot hear a request to stop, and for those
+    /// that call [`TaskContext::unless_stopped`] before they record their result.
+    pub(crate) async fn run_unchecked<H, F, O>(
         self,
         handler: H,
         shutdown: impl Future<Output = ()>,

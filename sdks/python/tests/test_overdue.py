@@ -184,7 +184,7 @@ def test_a_refusal_is_final_without_a_limit(node: Node) -> None:
     with node.client.queue("q").worker(node.handle):
         until(lambda: node.tasks and node.tasks[0].stop_requested and node.tasks[0]._job.extend_at == math.inf)
         node.gate.set()
-    assert (node.overdue[-1], node.verdicts[0]) == (False, "ack")
+    assert (node.overdue[-1], node.verdicts[0]) == (False, "release")
 
 
 def test_only_the_counted_lease_of_a_step_is_extended_after_20_seconds(node: Node) -> None:

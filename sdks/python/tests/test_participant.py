@@ -51,20 +51,22 @@ def test_a_stored_commit_keeps_fields_of_later_versions():
     assert _contract.decode(_contract.encode((b"", None))) == (b"", None)
 
 
-def test_a_success_after_the_timeout_is_recorded(server, client, name):
+def test_a_step_that_returns_when_it_is_told_to_stop_runs_again(server, client, name):
     define(server, name)
-    participant, calls = client.participant(MemoryInbox(), timeout=0.2, concurrency=1), []
+    participant, told = client.participant(MemoryInbox(), timeout=1, concurrency=1), []
 
     @participant.step(name)
-    def late(input, call):
-        calls.append(call.task.wait_for_stop(30))
-        return "late"
+    def slow_at_first(input, call):
+        if told:
+            return "whole"
+        told.append(call.task.wait_for_stop(30))
+        return "unfinished"
 
     with participant:
         client.saga(name).start("1", {})
         client.saga(name).signal("1", "b")
-        assert client.saga(name).wait("1").output("a") == "late"
-    assert (calls, stats(server, name)["failed"]) == ([True], 1)
+        assert client.saga(name).wait("1").output("a") == "whole"
+    assert told == [True]
 
 
 def test_a_transaction_commits_with_its_record_or_not_at_all(server, inbox, conninfo, name):
@@ -177,7 +179,7 @@ def test_a_timeout_in_a_transaction_is_no_outage(server, client, inbox, conninfo
 
     client.saga(name).start("1", {})
     assert participant.run().retried == 1
-    assert "its transaction is rolled back" in caplog.text
+    assert ("its transaction is rolled back" if goes_on else "the handler to end within 1 s") in caplog.text
     assert "expected the inbox to answer" not in caplog.text
 
 

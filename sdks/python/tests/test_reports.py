@@ -14,7 +14,8 @@ def test_a_stop_keeps_the_progress_for_the_next_attempt(client: Client, name: st
         found.append(task.earlier_progress(list[int]))
         task.report_progress([task.receive_count])
         worker.stop()
-        assert task.receive_count == 2 or not task.wait_for_stop(30)
+        if task.receive_count == 1:
+            task.wait_for_stop(30)
 
     client.queue(name).send(1)
     ends = []

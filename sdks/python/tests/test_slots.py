@@ -113,7 +113,7 @@ def test_a_counted_lease_outlasts_its_worker(
         tasks[0].report_progress("still here")
         until(lambda: "still here" in str(shown(server, limited)))
         gate.set()
-    until(lambda: stats(server, name)["ready" if closes else "acked"])
+    until(lambda: stats(server, name)["ready"])
     assert stats(server, name)["failed"] == 0
 
 

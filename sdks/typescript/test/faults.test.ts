@@ -177,7 +177,7 @@ test("a refused settlement does not sink its batch, and a rate-limited one is se
   assert.deepEqual(settled.sort(), ["limited ack", "misnamed unavailable", "plain ack"]);
 });
 
-test("a lease that is over only by the local clock stops the handler, whose success still counts", async (t) => {
+test("a lease that is over only by the local clock stops the handler, and is released", async (t) => {
   const settled: string[] = [];
   const begun = new Set<string>();
   const { client } = await standIn(t, (router) => {
@@ -197,7 +197,7 @@ test("a lease that is over only by the local clock stops the handler, whose succ
     (signal) => client.queue("q").work(handler, { decode: "text", signal }),
     () => until("two settlements", () => settled.length === 2),
   );
-  assert.deepEqual([begun.size, settled.sort()], [2, ["fails release", "succeeds ack"]]);
+  assert.deepEqual([begun.size, settled.sort()], [2, ["fails release", "succeeds release"]]);
 });
 
 test("the error for an unreachable cluster names every address", async (t) => {

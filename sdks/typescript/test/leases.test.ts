@@ -177,16 +177,16 @@ test("a counted lease outlasts the worker", async (t) => {
   await seen("extended counted");
   assert.deepEqual([count("settled plain: release"), count("settled counted")], [1, 0]);
   proceed();
-  await seen("settled counted: ack");
+  await seen("settled counted: release");
 });
 
 test("a process waits for the settlement of such a lease, but not for its handler", async (t) => {
-  for (const [last, verdict] of [
-    ["", "release"],
-    ["process.exit();", "release"],
-    ["client.close(); process.removeAllListeners('exit'); process.exit();", "release"],
-    ["proceed();", "ack"],
-  ] as const) {
+  for (const last of [
+    "",
+    "process.exit();",
+    "client.close(); process.removeAllListeners('exit'); process.exit();",
+    "proceed();",
+  ]) {
     const { address, count, seen } = await node(t, { counted: COUNTED });
     const program = `
       import { Client } from "@ticketrail/client";
@@ -195,7 +195,7 @@ test("a process waits for the settlement of such a lease, but not for its handle
       await client.queue("q").work(handler, { signal: stop.signal, drainMs: 0 }); ${last}`;
     const options = { env: { TICKETRAIL_ADDR: address }, timeout: 60_000 };
     await promisify(execFile)(process.execPath, ["--input-type=module", "-e", program], options);
-    await seen(`settled counted: ${verdict}`);
+    await seen("settled counted: release");
     assert.equal(count("settled"), 1);
   }
 });
@@ -265,7 +265,7 @@ test("a counted lease outlasts the refusal of its saga, and a late result releas
       await seen("extended counted as overdue", 2);
       assert.deepEqual([count("settled "), count("rated as overdue")], [0, 0]);
       proceed();
-      for (const line of ["counted: release", "rated: ack"]) await seen(`settled ${line}`);
+      for (const line of ["counted: release", "rated: release"]) await seen(`settled ${line}`);
     },
   );
   assert.equal(count("settled counted: ack"), 0);

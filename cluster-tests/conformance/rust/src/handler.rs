@@ -187,7 +187,7 @@ async fn wait(gate: &Path, waits: Waits, key: &str, caller: Caller<'_>) -> Resul
         }
     };
     let told = async {
-        let Caller::Worker(context) = caller else { return std::future::pending().await };
+        let Some(context) = caller.context() else { return std::future::pending().await };
         context.stop_requested().await;
         print(&json!({ "event": "told", "key": key }));
         if waits == Waits::Stubbornly {

@@ -138,5 +138,8 @@ async fn run<I: Inbox>(mut participant: Participant<I>, part: &Participate) -> a
         participant = participant.timeout(Duration::from_millis(timeout));
     }
     let lease_ms = part.lease_ms;
-    in_background(|stop| participant.worker(move |worker| leased_for(worker, lease_ms)).run(stop)).await
+    in_background(|stop| {
+        participant.worker(move |worker| leased_for(worker, lease_ms).stop_when_lost().grace(GRACE)).run(stop)
+    })
+    .await
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use anyhow::ensure;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 use ticketrail_proto::v1::{SagaStep, SagaStepState as State};
@@ -112,24 +111,21 @@ pub(super) fn undo_before_step(stage: &Stage<'_>) -> anyhow::Result<()> {
 pub(super) fn undo_during_step(stage: &Stage<'_>) -> anyhow::Result<()> {
     let (judge, gate, hold) = (&stage.judge, stage.gate("gate"), json!({"hold": "h-1"}));
     define(stage)?;
-    let driver = stage.worker(participate(stage, json!({"timeout_ms": 600_000})))?;
+    let driver = stage.worker(participate(stage, json!({"timeout_ms": stage.lease_ms() + 8_000})))?;
     judge.start(ORDER, &body("o-1", [json!({"gate": gate.0, "waits": "stubbornly", "output": hold})]))?;
     driver.event("began", "o-1")?;
     // The step's lease is not extended any more, and then its undo comes.
     judge.cancel(ORDER)?;
     judge.step_fails(ORDER, "pay", "CALL_OPEN")?;
+    driver.event("told", "o-1")?;
     same("handlers that ran while the step was open", driver.all("began").len(), 1)?;
 
+    // The handler returns after it was told to stop, so nobody knows how much of its work is done.
     gate.open()?;
     driver.event("ended", "o-1")?;
-    until("the undo", || {
-        // It waits for the rest of the timeout, which an operator can cut short. That is refused while it is leased.
-        let _ = judge.retry(ORDER, "pay");
-        ensure!(judge.stats("refund")?.acked == 1, "it is not acked");
-        Ok(())
-    })?;
     let undo = the_undo(&driver)?;
-    same("what the undo knows", json!([undo["in_doubt"], undo["own_output"]]), json!([false, hold]))
+    same("what the undo knows", json!([undo["in_doubt"], undo["own_output"]]), json!([true, null]))?;
+    judge.step_is(ORDER, "pay", State::Undone).map(drop)
 }
 
 pub(super) fn undo_in_doubt(stage: &Stage<'_>) -> anyhow::Result<()> {

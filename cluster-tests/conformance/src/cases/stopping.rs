@@ -41,6 +41,19 @@ pub(super) fn after_drain(stage: &Stage<'_>) -> anyhow::Result<()> {
     left(stage, 0, 1)
 }
 
+pub(super) fn then_return(stage: &Stage<'_>) -> anyhow::Result<()> {
+    let gate = stage.gate("gate");
+    stage.judge.queues(&["orders"])?;
+    stage.judge.send("orders", body("slow", [json!({"gate": gate.0, "waits": "stubbornly"})]))?;
+    let driver = stage.worker(json!({"do": "work", "queue": "orders", "drain_ms": 300}))?;
+    driver.event("began", "slow")?;
+    driver.signal(Signal::SIGTERM)?;
+    driver.event("told", "slow")?;
+    gate.open()?;
+    driver.exits()?;
+    left(stage, 0, 1)
+}
+
 pub(super) fn in_long_poll(stage: &Stage<'_>) -> anyhow::Result<()> {
     stage.judge.queues(&["orders"])?;
     stage.proxy.lose(Answer::Deliveries, Loss::Silence);

@@ -47,7 +47,7 @@ pub(super) async fn step(
         }
     };
     call.epoch = epoch;
-    let output = match limited(until, || handler(call)).await {
+    let output = match limited(until, call, handler).await {
         Ok(output) => output,
         Err(error) => {
             if let TaskError::Permanent { .. } = error {
@@ -110,7 +110,7 @@ pub(super) async fn begin_undo(
     // No call has begun for as long as calls have been refused, and each call ends within the time-out.
     let left = timeout.saturating_sub(refused_for);
     let effect = match ask {
-        Some(ask) => Some(limited(retry::now() + timeout, || ask(call.clone())).await?),
+        Some(ask) => Some(limited(retry::now() + timeout, call.clone(), |call| ask(call)).await?),
         None => None,
     };
     match effect {
@@ -168,13 +168,19 @@ async fn first_result(inbox: &impl Inbox, call: &Call, output: Output) -> Result
 }
 
 /// Runs a handler, and drops it at `until`. If that is over already, because the process stood still, it does not begin.
-pub(super) async fn limited<T>(until: Instant, handler: impl FnOnce() -> Handling<T>) -> Result<T, TaskError> {
+pub(super) async fn limited<T>(
+    until: Instant,
+    call: Call,
+    handler: impl FnOnce(Call) -> Handling<T>,
+) -> Result<T, TaskError> {
     let late =
         || TaskError::retry("TIMEOUT", "expected the handler to end within the participant's time-out, but it did not");
     if retry::now() >= until {
         return Err(late());
     }
-    tokio::time::timeout_at(until.into(), handler()).await.map_err(|_| late())?
+    let context = call.context.clone();
+    let returned = tokio::time::timeout_at(until.into(), handler(call)).await.map_err(|_| late())??;
+    context.unless_stopped(returned)
 }
 
 /// An error of the inbox counts no failure, unless the handler has caused it: nothing is wrong with the message.

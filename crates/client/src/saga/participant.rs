@@ -200,7 +200,8 @@ impl<I: Inbox> Participant<I> {
                     ControlFlow::Continue(call) => call,
                     ControlFlow::Break(output) => return Ok(output),
                 };
-                let output = contract::limited(retry::now() + shared.timeout, || handler(call.clone())).await?;
+                let output =
+                    contract::limited(retry::now() + shared.timeout, call.clone(), |call| handler(call)).await?;
                 contract::end_undo(&*shared.inbox, &call, output).await
             })
         })
@@ -297,7 +298,7 @@ impl<I: Inbox> Participant<I> {
             async move { handling?.await }
         };
         tokio::select! {
-            worked = receiving.run_with_context(handler, shutdown, std::future::pending()) => worked,
+            worked = receiving.run_unchecked(handler, shutdown, std::future::pending()) => worked,
             never = inbox.keep_pruning() => match never {},
         }
     }

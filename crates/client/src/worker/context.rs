@@ -73,8 +73,8 @@ impl Drop for Unfinished {
 
 impl TaskContext {
     /// Waits until the handler is asked to stop: its time is over, or the drain time is, or its lease is lost and the worker
-    /// [stops for that](crate::Worker::stop_when_lost). If the handler then succeeds within its
-    /// [grace period](crate::Worker::grace), the message is acked. Otherwise it is settled as if the handler had been dropped.
+    /// [stops for that](crate::Worker::stop_when_lost). The handler then has its [grace period](crate::Worker::grace) to
+    /// clean up. Whatever it returns, its message is settled as if it had been dropped, and an inbox records no result.
     pub async fn stop_requested(&self) {
         // This cannot fail: `self` has the sender.
         let _ = self.0.subscribe().wait_for(|state| state.must_stop).await;
@@ -238,8 +238,23 @@ impl TaskContext {
         }))
     }
 
-    pub(super) fn request_stop(&self) {
+    /// Says that the work was told to stop from outside, as a child process is by a signal. The message is then released, whatever the
+    /// handler returns.
+    pub fn request_stop(&self) {
         self.0.send_modify(|state| state.must_stop = true);
+    }
+
+    pub(super) fn is_stop_requested(&self) -> bool {
+        self.0.borrow().must_stop
+    }
+
+    /// Drops what a handler has returned after a request to stop, because it may have left its work unfinished.
+    pub(crate) fn unless_stopped<T>(&self, returned: T) -> Result<T, TaskError> {
+        if self.is_stop_requested() {
+            Err(TaskError::retry("STOPPED", "the handler was told to stop"))
+        } else {
+            Ok(returned)
+        }
     }
 
     /// Marks the work as overdue, if its lease is counted.

@@ -224,8 +224,8 @@ impl<'a> Job<'a> {
         }
     }
 
-    /// Keeps the lease until the handler has ended. One that is asked to stop has its grace period, and of its result only
-    /// success counts.
+    /// Keeps the lease until the handler has ended. One that is asked to stop has its grace period. It succeeds after that only if
+    /// its work was done before the request, and its inbox was still recording that.
     async fn attend(&mut self, handler: &mut Running) -> Attended {
         let Self { shared, delivery, lease, context, phases, .. } = self;
         let Options { stop_when_lost, timeout, grace, .. } = shared.options;
@@ -240,7 +240,9 @@ impl<'a> Job<'a> {
         let (overdue, withdrawn) = (handler.overdue(timeout), handler.withdrawn_after(BEGIN_TIMEOUT));
         let mut why = tokio::select! {
             biased;
-            handled = handler.ended() => return handled.ok_or(Interruption::Cut),
+            handled = handler.ended() => {
+                return handled.filter(|result| result.is_ok() || !context.is_stop_requested()).ok_or(Interruption::Cut);
+            }
             timeout = overdue => {
                 context.set_overdue();
                 Interruption::Overdue(too_slow(timeout, delivery.has_dependency()))

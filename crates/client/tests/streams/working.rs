@@ -201,7 +201,7 @@ async fn a_handler_that_takes_too_long_says_that_its_partner_hangs() {
 #[tokio::test]
 async fn a_handler_that_is_asked_to_stop_keeps_its_message_until_it_has_ended() {
     let lease = Duration::from_secs(1);
-    for (result, verdict) in [(Err(TaskError::permanent("LATE", "")), "retry TIMEOUT"), (Ok(()), "ack")] {
+    for result in [Err(TaskError::permanent("LATE", "")), Ok(())] {
         let server = Server::start(lease).await;
         server.fill(["x".to_owned()]);
         let (stop, stopped) = shutdown();
@@ -224,7 +224,7 @@ async fn a_handler_that_is_asked_to_stop_keeps_its_message_until_it_has_ended() 
         stop.send(()).expect("a worker");
         go.add_permits(1);
         working.await.expect("joined").expect("worked");
-        assert_eq!(server.verdicts()[0], verdict);
+        assert_eq!(server.verdicts()[0], "retry TIMEOUT");
     }
 }
 

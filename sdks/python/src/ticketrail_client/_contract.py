@@ -128,7 +128,7 @@ async def _first_result(store: Store, call: Call, result: Result) -> Result:
 
 
 async def limited[T](call: Call, until: float, handler: Callable[[], Awaitable[T]]) -> T:
-    """At `until`, the attempt fails, and the handler is told to stop. If it succeeds later, that is still recorded."""
+    """At `until`, the attempt fails, and the handler is told to stop."""
     if monotonic() >= until:
         raise RetryError("TIMEOUT", "expected the handler to begin within the participant's timeout, but it did not")
     call._job.set_deadline(until)

@@ -182,6 +182,9 @@ class Function:
             output = returned.value if isinstance(returned, Output) else returned
             if isinstance(output, Exception):
                 raise output
+            if job.stop_requested:
+                # It may have returned early. This comes before an inbox records anything.
+                raise RetryError("STOPPED", "the handler was told to stop")
             return returned
         except Exception as error:
             verdict = _verdict_in(error, job)

@@ -232,7 +232,10 @@ class Task:
 
     @property
     def stop_requested(self) -> bool:
-        """Whether the lease is lost, or the timeout or the drain is over. An `async def` handler is also cancelled then."""
+        """Whether the lease is lost, or the timeout or the drain is over. An `async def` handler is also cancelled then.
+
+        From then on, the handler can simply return: its message is not acked.
+        """
         return self._job.stop_requested
 
     def wait_for_stop(self, timeout: float | None = None) -> bool:

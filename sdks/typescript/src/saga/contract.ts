@@ -74,7 +74,6 @@ export class Contract {
       }
       throw error;
     }
-    // This also records a handler that has outlived its timeout, so that its undo knows of the effect.
     const first = await store.change(this.#key, record.succeed(encodeResult(result)));
     if (first) return decodeResult(first);
     host.warn(`${this.#key} took effect while its step was undone: is the participant's timeout too short?`);
@@ -111,7 +110,7 @@ export class Contract {
     // No call has begun for as long as calls have been refused, and each call ends within the timeout.
     const leftMs = Math.ceil(this.timeoutMs - toUndo.refusedForMs);
     if (ask) {
-      const hadEffect: unknown = await this.job.limited(now() + this.timeoutMs, LATE, () => ask(call));
+      const hadEffect: unknown = this.job.unlessStopped(await this.job.limited(now() + this.timeoutMs, LATE, () => ask(call)));
       if (now() > this.job.deadline) throw LATE;
       // Taken for a no, a forgotten `return` would skip the undo.
       if (typeof hadEffect !== "boolean") throw TaskError.retry("ASK", `expected true or false, but got ${typeof hadEffect}`);

@@ -60,7 +60,7 @@ export class Job {
   readonly sagaTimes: SagaTimes;
   readonly isCheck: boolean;
   readonly host: Host;
-  /** Once the handler was told to stop: the verdict that replaces its failure. */
+  /** Once the handler was told to stop: the verdict that replaces its result. */
   interruption: Verdict | undefined;
   deadline = Infinity;
   /** Made on first use: most handlers never look at their signal. */
@@ -135,6 +135,12 @@ export class Job {
     }
   }
 
+  /** Drops what a handler has returned after it was told to stop, because its work may be unfinished. */
+  unlessStopped<T>(returned: T): T {
+    if (this.interruption) throw TaskError.retry("STOPPED", "the handler was told to stop");
+    return returned;
+  }
+
   /** Decodes the body, and calls the handler. Nothing is awaited in between unless the decoder is asynchronous. */
   async handle<T>(decode: Decoder<T>, handler: (body: T) => unknown): Promise<Result> {
     let body;
@@ -148,7 +154,7 @@ export class Job {
       throw TaskError.permanent("DECODE", `expected a body that the handler can read, but ${textOf(cause)}`, { cause });
     }
     try {
-      return await this.#resultOf(await handler(body));
+      return await this.#resultOf(this.unlessStopped(await handler(body)));
     } catch (error) {
       throw verdictIn(error) ?? error;
     }

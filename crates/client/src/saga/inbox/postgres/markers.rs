@@ -78,7 +78,7 @@ impl Worker {
         };
         let worker = self.timeout(timeout).needing(inbox.pool.connections.clone());
         tokio::select! {
-            worked = worker.run_with_context(marking, shutdown, std::future::pending()) => worked,
+            worked = worker.run_unchecked(marking, shutdown, std::future::pending()) => worked,
             never = inbox.prune_hourly(pruning::MARKERS, inbox.keep_markers) => match never {},
         }
     }

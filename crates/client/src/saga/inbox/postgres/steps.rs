@@ -63,8 +63,8 @@ impl Participant<PostgresInbox> {
                         let mut output = Output::default();
                         // Two workers may have come this far. This locks the record.
                         if contract::is_undoing(&db, &call.forward_key).await? {
-                            let handling = || with_database(&*handler, call.clone(), db.clone());
-                            output = contract::limited(retry::now() + timeout, handling).await?;
+                            let handling = |call| with_database(&*handler, call, db.clone());
+                            output = contract::limited(retry::now() + timeout, call.clone(), handling).await?;
                         }
                         contract::end_undo(&db, &call, output).await
                     })

@@ -31,7 +31,10 @@ final class Cancellation {
     private volatile long hungAt;
     private volatile boolean cancelled;
 
-    /** Whatever the handler throws comes out as a {@link TaskException}. */
+    /**
+     * Whatever the handler throws comes out as a {@link TaskException}. So does a return after it was told to stop, because its work
+     * may be unfinished.
+     */
     <T extends @Nullable Object> T run(@Nullable Limit within, Callable<T> handler) {
         synchronized (this) {
             // The process may have stood still.
@@ -49,7 +52,11 @@ final class Cancellation {
             limit = within;
         }
         try {
-            return handler.call();
+            T returned = handler.call();
+            if (cancelled) {
+                throw TaskException.retry("STOPPED", "the handler was told to stop");
+            }
+            return returned;
         } catch (Throwable thrown) {
             throw TaskException.of(thrown);
         } finally {

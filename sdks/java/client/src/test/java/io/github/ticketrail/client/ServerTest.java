@@ -99,15 +99,18 @@ class ServerTest {
     }
 
     @Test
-    void aStepThatSucceedsAfterItsTimeoutIsRecorded() {
+    void aStepThatReturnsWhenItIsToldToStopRunsAgain() {
         AtomicInteger calls = new AtomicInteger();
         Worker worker = client.participant(Inbox.memory()).step("slow.pay", String.class, (input, call) -> {
+            if (calls.incrementAndGet() > 1) {
+                return "whole";
+            }
             Poll.until("the timeout", call.task()::isStopRequested);
-            return calls.incrementAndGet();
-        }).timeout(Duration.ofMillis(300)).concurrency(1).start();
+            return "unfinished";
+        }).timeout(Duration.ofSeconds(1)).concurrency(1).start();
         client.saga("slow").start("s-1", "input");
         SagaInfo saga = client.saga("slow").await("s-1", Duration.ofSeconds(30)).orElseThrow();
         worker.close();
-        assertEquals(List.of(Optional.of(1), 1), List.of(saga.output("pay", Integer.class), calls.get()));
+        assertEquals(Optional.of("whole"), saga.output("pay", String.class));
     }
 }

@@ -146,7 +146,7 @@ class WorkerTest {
         extended.clear();
         Poll.until("an extension", () -> extended.contains("counted"));
         end.complete("late");
-        assertTrue(settlement("counted").hasAck());
+        assertTrue(settlement("counted").hasRelease());
     }
 
     @Test
