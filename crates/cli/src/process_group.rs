@@ -5,12 +5,14 @@
 //!
 //! - `children`: starts commands, and collects the exit status of every child;
 //! - [`gate`]: holds a command back until the guard knows it;
-//! - [`guard`]: ends the groups if `rail` cannot; `signals`: the signals that ask `rail` to stop.
+//! - [`guard`]: ends the groups if `rail` cannot; `signals`: the signals that ask `rail` to stop;
+//! - `witness`: shows whether such a signal has reached the commands too.
 
 mod children;
 pub mod gate;
 pub mod guard;
 mod signals;
+mod witness;
 
 use std::pin::pin;
 use std::process::ExitStatus;
@@ -27,6 +29,7 @@ use tokio::time::sleep;
 pub use self::children::Children;
 use self::guard::{Guard, Orders};
 pub use self::signals::Signals;
+pub use self::witness::Witness;
 use crate::output;
 
 /// How often the lease of a running command is looked at. The shortest lease leaves 230 ms between SIGTERM and SIGKILL.

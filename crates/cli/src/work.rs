@@ -10,6 +10,7 @@ mod metadata;
 mod post;
 mod request_headers;
 
+use std::io;
 use std::sync::{Arc, Once};
 use std::time::{Duration, Instant};
 
@@ -26,7 +27,7 @@ use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Card, Format};
 use crate::parse;
-use crate::process_group::{Children, Signals};
+use crate::process_group::{Children, Signals, Witness};
 
 /// The most that the text of a failure may have, in bytes. The server takes no more.
 const TEXT: usize = 512;
@@ -34,6 +35,8 @@ const TEXT: usize = 512;
 const OUTPUT: usize = 64 << 10;
 /// How long a message is kept from other workers while processes that have had SIGKILL are still there.
 const UNKILLABLE: Duration = Duration::from_secs(60);
+/// The default time limit of a request, as in Google Cloud Tasks.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 /// Signals that come within this time of the first are the same request: wrappers send one to the process and one to its group.
 const ECHO: Duration = Duration::from_millis(100);
 
@@ -73,13 +76,14 @@ With --url, the message's body is the body of a POST. The rest is in headers, pe
 Rail-Message-Id, Rail-Header-<Name> and so on; and in Content-Type and Idempotency-Key. Answers of the service:
   2xx       done: the message is acked, with the body as its output
   429, 503  unavailable, as with exit code 69, and for as long as Retry-After says; so is a service that accepts no connection
-  4xx       any other: permanent failure, as with exit code 65; behind a proxy, add --url-unavailable 404
+  400, 422  permanent failure, as with exit code 65
   others    a failure with the code HTTP_<N>; redirects are not followed
 If a limit on leases counts the message, its request stays open past --time-limit, and keeps its lease until the service answers, \
 closes the connection or is gone.
 
 SIGTERM, SIGINT, SIGQUIT or SIGHUP: no new work is started, and running work has the --drain time to finish, or until a \
-second signal; then it is terminated, and its messages are released.";
+second signal; then it is terminated, and its messages are released. So is the message of a command that a service manager has \
+signalled, whatever its exit code.";
 
 /// The arguments of `rail work`.
 #[derive(Debug, Args)]
@@ -103,9 +107,9 @@ pub struct WorkArgs {
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     lease: Option<Duration>,
     /// Terminate a command or a request that takes longer; if the queue names a dependency, this counts as exit code 69, else as
-    /// a failure
-    #[arg(long = "time-limit", value_parser = parse::duration, value_name = "DURATION")]
-    time_limit: Option<Duration>,
+    /// a failure [default: 10m with --url, else none]
+    #[arg(long = "time-limit", value_parser = TimeLimit::parse, value_name = "DURATION")]
+    time_limit: Option<TimeLimit>,
     /// Map an exit code of the command to a failure code; repeatable
     #[arg(long = "code", value_parser = named_exit, conflicts_with = "url", value_name = "EXIT=CODE")]
     codes: Vec<(i32, String)>,
@@ -126,6 +130,22 @@ pub struct WorkArgs {
     endpoint: EndpointArgs,
 }
 
+/// The value of --time-limit. `None`: it is `none`.
+#[derive(Debug, Clone, Copy)]
+struct TimeLimit(Option<Duration>);
+
+impl TimeLimit {
+    fn parse(text: &str) -> Result<Self, String> {
+        (text != "none").then(|| parse::duration(text)).transpose().map(Self)
+    }
+}
+
+impl WorkArgs {
+    fn time_limit(&self) -> Option<Duration> {
+        self.time_limit.map_or(self.exec.is_none().then_some(REQUEST_TIMEOUT), |limit| limit.0)
+    }
+}
+
 /// What is done with each message.
 enum Handler {
     Exec(Exec),
@@ -140,6 +160,14 @@ impl Handler {
         }
     }
 
+    /// Waits until a signal to all processes has reached the commands.
+    async fn commands_signalled(&self) {
+        match self {
+            Handler::Exec(exec) => exec.witness.exited().await,
+            Handler::Post(..) => std::future::pending().await,
+        }
+    }
+
     async fn handle(self: Arc<Self>, task: Task, context: TaskContext) -> Result<Output, TaskError> {
         let (id, is_post) = (task.message.id.clone(), matches!(*self, Handler::Post(..)));
         // Most services go on with a request whose connection is closed, so only its answer shows that it has ended.
@@ -151,7 +179,7 @@ impl Handler {
         match &done {
             Ok(_) => {}
             Err(TaskError::Retry { code, .. }) if code == STOPPED => {
-                output::say(format!("{id}: ended unfinished, by the time limit, the end of the drain or a lost lease"));
+                output::say(format!("{id}: ended unfinished, by the time limit, a signal or a lost lease"));
             }
             Err(error) => output::say(format!("{id}: {}", output::one_line(&error.to_string()))),
         }
@@ -210,6 +238,7 @@ pub fn run(args: WorkArgs, format: Format) -> LocalBoxFuture<'static, Result<Exi
 
 async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
     let client = args.connection.client()?;
+    let time_limit = args.time_limit();
     let no_effect = no_effect(args.no_effect, args.exec.is_some())?;
     let unavailable = args.endpoint.url_unavailable.clone();
     if let Some(status) = unavailable.iter().find(|status| no_effect.contains(status)) {
@@ -217,14 +246,12 @@ async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
         return Err(Failure::plain(Exit::Usage, text));
     }
     let handler = Arc::new(match args.exec {
-        Some(command) => Handler::Exec(Exec {
-            command,
-            codes: args.codes,
-            no_effect,
-            grace: args.grace,
-            format,
-            children: Children::new()?,
-        }),
+        Some(command) => {
+            let children = Children::new()?;
+            let witness =
+                Witness::start(&children).map_err(|error| io::Error::other(format!("cannot run sh: {error}")))?;
+            Handler::Exec(Exec { command, codes: args.codes, no_effect, grace: args.grace, format, children, witness })
+        }
         None => Handler::Post(Box::new(Endpoint::new(&args.endpoint)?), Statuses { no_effect, unavailable }),
     });
     say_why_nothing_comes(&client, &args.queues).await;
@@ -251,7 +278,7 @@ async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
     if let Some(lease) = args.lease {
         worker = worker.lease(lease);
     }
-    if let Some(time_limit) = args.time_limit {
+    if let Some(time_limit) = time_limit {
         worker = worker.timeout(time_limit);
     }
     if args.later_steps_first {
@@ -261,6 +288,7 @@ async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
     if matches!(*handler, Handler::Post(..)) {
         worker = worker.outlast_hangs();
     }
+    let watched = Arc::clone(&handler);
     let handler = move |task: Task, context| {
         if let (Some(warning), Some(_)) = (&order_warning, &task.saga) {
             warning.call_once(|| output::say(FIXED_ORDER));
@@ -269,7 +297,12 @@ async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
     };
     let signals = Mutex::new(Signals::new()?);
     let first = async {
-        signals.lock().await.recv().await;
+        let mut signals = signals.lock().await;
+        tokio::select! {
+            biased;
+            _ = signals.recv() => {}
+            () = watched.commands_signalled() => output::say("stopping: a signal has reached the worker's child processes"),
+        }
     };
     let second = async {
         let (mut signals, since) = (signals.lock().await, Instant::now());
@@ -304,6 +337,28 @@ async fn say_why_nothing_comes(client: &Client, queues: &[String]) {
                 output::say(format!("there is no queue {queue} yet: waiting for its first message"));
             }
             Err(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Command, FromArgMatches as _};
+
+    use super::*;
+
+    #[test]
+    fn only_a_request_has_a_time_limit_by_default() {
+        for (flags, seconds) in [
+            ("--url http://localhost/", Some(600)),
+            ("--url http://localhost/ --time-limit none", None),
+            ("--url http://localhost/ --time-limit 1h", Some(3_600)),
+            ("--exec true", None),
+        ] {
+            let line = ["work", "jobs"].into_iter().chain(flags.split(' '));
+            let matches = WorkArgs::augment_args(Command::new("work")).get_matches_from(line);
+            let limit = WorkArgs::from_arg_matches(&matches).unwrap().time_limit();
+            assert_eq!(limit, seconds.map(Duration::from_secs), "{flags}");
         }
     }
 }

@@ -81,8 +81,8 @@ pub(super) struct Nack {
     /// As --permanent, and state that no attempt of this saga step had an effect: it counts as not done, even after a lost lease
     #[arg(long, conflicts_with_all = ["delay", "unavailable"])]
     no_effect: bool,
-    /// A dependency of the queue is unavailable: hold the message for up to a minute, and count no failure
-    #[arg(long, conflicts_with_all = ["delay", "permanent"])]
+    /// A dependency of the queue is unavailable: hold the message for up to a minute, or for --delay, and count no failure
+    #[arg(long, conflicts_with = "permanent")]
     unavailable: bool,
     /// The dependency that is unavailable [default: all of the queue's]
     #[arg(long, requires = "unavailable", default_value = "", hide_default_value = true, value_name = "DEPENDENCY")]
@@ -121,7 +121,9 @@ pub(super) async fn nack(client: &Client, args: Nack, format: Format) -> Result<
     let verdict = |token| match (permanent, unavailable) {
         _ if no_effect => Settlement::no_effect_token(token, &*code, &*text),
         (true, _) => Settlement::reject_token(token, &*code, &*text),
-        (false, true) => Settlement::unavailable_token(token, &*dependency, &*code, &*text),
+        (false, true) => {
+            Settlement::unavailable_token(token, &*dependency, &*code, &*text).held_for(delay.unwrap_or_default())
+        }
         (false, false) => Settlement::retry_token(token, &*code, &*text, delay),
     };
     settle(client, tokens.read()?, format, verdict).await

@@ -51,12 +51,18 @@ impl Children {
     /// Starts a command in a process group of its own, which a terminal's Ctrl-C does not reach. The child is returned for its
     /// pipes alone.
     pub fn spawn(&self, command: &mut Command) -> io::Result<(Group, Child)> {
+        let (child, exit) = self.start(command)?;
+        let id = Pid::from_raw(child.id().cast_signed());
+        Ok((Group { id, exit, guard: Arc::clone(&self.guard), is_gone: false }, child))
+    }
+
+    /// The same for a process that needs no supervision. Returns the channel for its exit status.
+    pub(super) fn start(&self, command: &mut Command) -> io::Result<(Child, oneshot::Receiver<ExitStatus>)> {
         let mut waiting = self.waiting.lock();
         let child = command.process_group(0).spawn()?;
-        let id = child.id().cast_signed();
         let (exited, exit) = oneshot::channel();
-        waiting.insert(id, exited);
-        Ok((Group { id: Pid::from_raw(id), exit, guard: Arc::clone(&self.guard), is_gone: false }, child))
+        waiting.insert(child.id().cast_signed(), exited);
+        Ok((child, exit))
     }
 }
 

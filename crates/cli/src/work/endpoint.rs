@@ -47,7 +47,7 @@ pub(super) struct EndpointArgs {
     /// POST each message to this http:// or https:// URL, instead of running a command
     #[arg(long, conflicts_with = "exec", value_name = "URL")]
     pub(super) url: Option<String>,
-    /// Treat this status like 503, such as the 404 of a proxy that has no route during a deployment; repeatable
+    /// Treat this status like 503, such as the 502 of a gateway whose service is down; repeatable
     #[arg(long, conflicts_with = "exec", value_parser = clap::value_parser!(u16).range(300..=599), value_name = "STATUS")]
     pub(super) url_unavailable: Vec<u16>,
     /// A header for each request, as 'Name: value'; repeatable. `ps` shows it, so keep secrets out of it

@@ -7,8 +7,9 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::process::Command;
 
 use tempfile::NamedTempFile;
+use ticketrail_client::TaskError;
 
-use super::metadata::Item;
+use super::metadata::{Item, Kind};
 use crate::{output, parse};
 
 /// The variable that names the file.
@@ -31,13 +32,26 @@ const NAMED: usize = 8;
 /// The values of a message, as variables where that is possible.
 pub(super) struct Environment {
     variables: BTreeMap<String, Item>,
+    /// The variable with the output of the step that is being undone. It is never omitted.
+    own_output: Option<String>,
     /// With the reason.
     omitted: Vec<(Item, &'static str)>,
 }
 
 impl Environment {
-    pub(super) fn new(items: Vec<Item>) -> Self {
+    /// `undone` names the step that the message undoes. Fails if no variable can hold its output: the undo would run without it.
+    pub(super) fn new(items: Vec<Item>, undone: Option<&str>) -> Result<Self, TaskError> {
         let (mut variables, mut omitted) = (BTreeMap::new(), Vec::new());
+        let own = items.iter().find(|item| item.kind == Kind::Output && Some(&*item.name) == undone);
+        if let Some(item) = own {
+            if item.value.contains(&0) {
+                let text =
+                    format!("the output of step {:?} has a zero byte, which {} cannot hold", item.name, variable(item));
+                return Err(TaskError::retry("ENVIRONMENT", text));
+            }
+            variables.insert(variable(item), item.clone());
+        }
+        let own_output = own.map(variable);
         // Of names that give the same variable, the last one has it.
         for item in items.into_iter().rev() {
             if item.value.contains(&0) {
@@ -49,14 +63,14 @@ impl Environment {
                 omitted.push((item, "has the same variable as another"));
             }
         }
-        Self { variables, omitted }
+        Ok(Self { variables, own_output, omitted })
     }
 
     /// Omits the largest values until half of the size is left, so that the command has room to start others. False: there is
     /// nothing to omit.
     pub(super) fn shrink(&mut self) -> bool {
         let mut sizes: Vec<_> = (self.variables.iter())
-            .filter(|(_, item)| item.kind.word().is_some())
+            .filter(|(name, item)| item.kind.word().is_some() && Some(*name) != self.own_output.as_ref())
             .map(|(name, item)| (name.len() + item.value.len(), name.clone()))
             .collect();
         sizes.sort();
@@ -117,14 +131,13 @@ fn variable(item: &Item) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::metadata::Kind;
     use super::*;
 
     #[test]
     fn the_largest_values_make_room_and_fields_stay() {
         let output = |name, size| Item::new(Kind::Output, name, vec![b'x'; size]);
-        let mut environment =
-            Environment::new(vec![Item::new(Kind::Field, "saga-id", "o-1"), output("a", 9_000), output("b", 10)]);
+        let items = vec![Item::new(Kind::Field, "saga-id", "o-1"), output("a", 9_000), output("b", 10)];
+        let mut environment = Environment::new(items, None).unwrap();
         assert_eq!(environment.warning(), None);
         assert!(environment.shrink());
         assert_eq!(environment.variables.keys().collect::<Vec<_>>(), ["RAIL_OUTPUT_B", "RAIL_SAGA_ID"]);
@@ -132,5 +145,19 @@ mod tests {
         assert!(environment.shrink());
         assert!(!environment.shrink());
         assert_eq!(environment.variables.keys().collect::<Vec<_>>(), ["RAIL_SAGA_ID"]);
+    }
+
+    #[test]
+    fn an_undo_gets_the_whole_output_of_its_step_or_fails() {
+        let items = vec![Item::new(Kind::Output, "a-b", "the hold"), Item::new(Kind::Output, "a_b", "x")];
+        let mut environment = Environment::new(items, Some("a-b")).unwrap();
+        assert!(!environment.shrink());
+        assert_eq!(environment.variables["RAIL_OUTPUT_A_B"].value, b"the hold");
+
+        let binary = || vec![Item::new(Kind::Output, "hold", "a\0b")];
+        assert!(
+            matches!(Environment::new(binary(), Some("hold")), Err(TaskError::Retry { code, .. }) if code == "ENVIRONMENT")
+        );
+        assert!(Environment::new(binary(), Some("other")).is_ok());
     }
 }

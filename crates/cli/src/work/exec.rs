@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::environment::Environment;
 use super::{OUTPUT, TEXT, metadata, vouched};
 use crate::output::{self, Format};
-use crate::process_group::{Cause, Children, Ended, Group, Timing, gate};
+use crate::process_group::{Cause, Children, Ended, Group, Timing, Witness, gate};
 
 /// With this exit code, a command rejects its message for good. It is `EX_DATAERR` of sysexits.h.
 const PERMANENT: i32 = 65;
@@ -29,7 +29,7 @@ const TAIL: usize = TEXT;
 const LAST_WORDS: Duration = Duration::from_millis(200);
 /// A command is killed when a tenth of its lease is left, or this much of a long one.
 const KILLED_WITHIN: Duration = Duration::from_secs(1);
-/// The code of a command that the worker has asked to stop. The worker settles its message by the reason for that.
+/// The code of a command that was told to stop. The worker settles its message by the reason for that.
 pub(super) const STOPPED: &str = "STOPPED";
 
 /// The command of a worker.
@@ -42,6 +42,7 @@ pub(super) struct Exec {
     pub(super) grace: Duration,
     pub(super) format: Format,
     pub(super) children: Children,
+    pub(super) witness: Witness,
 }
 
 impl Exec {
@@ -53,7 +54,8 @@ impl Exec {
         let term_within = (lease / 3).min(kill_within.saturating_add(self.grace));
         let timing = Timing { grace: self.grace, term_within, kill_within };
 
-        let mut environment = Environment::new(metadata::of(&task, context));
+        let undone = task.saga.as_ref().filter(|step| step.undo).map(|step| step.step.as_str());
+        let mut environment = Environment::new(metadata::of(&task, context), undone)?;
         let (group, child, _omitted) = self.spawn(&task, &mut environment)?;
         let no_pipe = |error| no_command(format!("expected pipes to the command, but {error}"));
         let stdin = child.stdin.map(ChildStdin::from_std).transpose().map_err(no_pipe)?;
@@ -87,6 +89,10 @@ impl Exec {
         match cause {
             Some(Cause::Stop) => Err(TaskError::retry(STOPPED, said)),
             Some(Cause::Lease) => Err(TaskError::retry("LEASE_LOST", "the command was ended before its lease ran out")),
+            None if self.witness.was_signalled().await => {
+                context.request_stop();
+                Err(TaskError::retry(STOPPED, said))
+            }
             None => {
                 let vouches = self.no_effect.iter().any(|exit| status.code() == Some((*exit).into()));
                 judge(status, &self.codes, said).map_err(|error| vouched(error, vouches, context))?;

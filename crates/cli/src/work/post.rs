@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::io;
+use std::pin::pin;
 use std::time::{Duration, SystemTime};
 
 use http_body_util::{BodyExt as _, Full};
@@ -15,6 +16,8 @@ use super::endpoint::Endpoint;
 use super::{OUTPUT, TEXT, metadata, request_headers, vouched};
 use crate::{clock, output};
 
+/// A request that takes longer is logged.
+const SLOW_REQUEST: Duration = Duration::from_secs(60);
 /// How long the body of an answer that is no success is read. It only explains the status.
 const EXPLANATION: Duration = Duration::from_secs(2);
 /// The longest `Retry-After` that is honoured. More is likelier a mistake, such as a time in place of a duration.
@@ -28,8 +31,23 @@ pub(super) struct Statuses {
     pub(super) unavailable: Vec<u16>,
 }
 
-/// Posts one message.
+/// Posts one message, and logs the request if it is slow.
 pub(super) async fn post(
+    endpoint: &Endpoint,
+    statuses: &Statuses,
+    task: Task,
+    context: &TaskContext,
+) -> Result<Output, TaskError> {
+    let id = task.message.id.clone();
+    let mut response = pin!(exchange(endpoint, statuses, task, context));
+    if let Ok(done) = timeout(SLOW_REQUEST, &mut response).await {
+        return done;
+    }
+    output::say(format!("{id}: no response from {} after {SLOW_REQUEST:?}; still waiting", endpoint.place()));
+    response.await
+}
+
+async fn exchange(
     endpoint: &Endpoint,
     statuses: &Statuses,
     task: Task,
@@ -117,7 +135,8 @@ fn judge(status: StatusCode, body: &[u8], delay: Option<Duration>, unavailable: 
     };
     match status.as_u16() {
         status if matches!(status, 429 | 503) || unavailable.contains(&status) => TaskError::unavailable(text),
-        400..=499 => TaskError::permanent(code, text),
+        // A proxy gives the other 4xx by itself, such as 404 during a deployment, or 401 while a credential rotates.
+        400 | 422 => TaskError::permanent(code, text),
         _ => TaskError::Retry { code, text, delay: delay.filter(|delay| !delay.is_zero()) },
     }
 }
@@ -138,6 +157,18 @@ fn retry_after(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_400_and_422_are_final() {
+        for status in 300..600 {
+            let error = judge(StatusCode::from_u16(status).unwrap(), b"", None, &[]);
+            match status {
+                400 | 422 => assert!(matches!(error, TaskError::Permanent { .. }), "{status}"),
+                429 | 503 => assert!(matches!(error, TaskError::Unavailable { .. }), "{status}"),
+                _ => assert!(matches!(error, TaskError::Retry { .. }), "{status}"),
+            }
+        }
+    }
 
     #[test]
     fn retry_after_is_seconds_or_a_date() {

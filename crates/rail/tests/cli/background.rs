@@ -31,8 +31,12 @@ impl Background {
         Self { process: command.spawn().expect("started"), stderr }
     }
 
+    pub(crate) fn pid(&self) -> Pid {
+        Pid::from_raw(self.process.id().cast_signed())
+    }
+
     pub(crate) fn signal(&self, signal: Signal) {
-        kill(Pid::from_raw(self.process.id().cast_signed()), signal).expect("a signal");
+        kill(self.pid(), signal).expect("a signal");
     }
 
     pub(crate) fn said(&self) -> String {

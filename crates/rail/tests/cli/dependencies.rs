@@ -39,6 +39,19 @@ fn a_breaker_is_opened_by_hand_and_everyone_is_told() {
 }
 
 #[test]
+fn a_hold_lasts_for_its_delay() {
+    let server = Server::start(&[]);
+    let id = server.rail(&["msg", "send", "payments", "o-1", "-o", "json"]).ends(0).json()[0]["id"].clone();
+    let received = server.rail(&["msg", "receive", "payments", "-o", "json"]).ends(0).json();
+    let token = received[0]["lease_token"].as_str().expect("a token");
+    server.rail(&["msg", "nack", token, "--unavailable", "--delay", "2h"]).ends(0);
+    let held = server.rail(&["msg", "get", id.as_str().expect("an id"), "-o", "json"]).ends(0).json();
+    let time = |key: &str| humantime::parse_rfc3339(held[key].as_str().expect(key)).expect("a time");
+    let hold = time("available_at").duration_since(time("enqueued_at")).expect("a later time");
+    assert_eq!((hold.as_secs() / 3_600, held["failures"].as_u64()), (2, Some(0)), "{held}");
+}
+
+#[test]
 fn a_command_that_cannot_reach_its_partner_opens_the_breaker() {
     let server = Server::start(&[]);
     server.rail(&["dependency", "put", "payment-gateway", "--breaker-signals", "2"]).ends(0);

@@ -168,6 +168,34 @@ fn the_guard_knows_a_command_before_it_runs() {
     }
 }
 
+/// A process and its descendants, parents first.
+fn family(parent: Pid) -> Vec<Pid> {
+    let threads = std::fs::read_dir(format!("/proc/{parent}/task")).into_iter().flatten().flatten();
+    let lists: Vec<_> = threads.filter_map(|thread| read_to_string(thread.path().join("children")).ok()).collect();
+    let children = lists.iter().flat_map(|list| list.split_whitespace());
+    let descendants = children.flat_map(|child| family(Pid::from_raw(child.parse().expect("a process id"))));
+    std::iter::once(parent).chain(descendants).collect()
+}
+
+/// Under systemd's default `KillMode`, every process of a service gets SIGTERM.
+#[test]
+fn a_command_that_a_service_manager_has_stopped_is_released_however_it_ends() {
+    let server = server();
+    for (queue, trap) in [("cleans-up", "'exit 0'"), ("rejects", "'exit 65'"), ("dies", "-")] {
+        server.rail(&["msg", "send", queue, "x"]).ends(0);
+        let command = format!("trap {trap} TERM; sleep 600 & echo $$ > {queue}.pid; wait");
+        let mut worker = with_default_signals(&server, &["work", queue, "--drain", "1h", "--exec", &command]);
+        program(&server, queue);
+        for process in family(worker.pid()) {
+            // It may have ended with its parent.
+            let _ = kill(process, Signal::SIGTERM);
+        }
+        worker.ends(0);
+        let stats = counted(&server, queue, "ready", 1);
+        assert_eq!((stats["acked"].as_u64(), stats["failed"].as_u64()), (Some(0), Some(0)), "{queue}");
+    }
+}
+
 #[test]
 fn a_command_does_not_run_if_rail_is_gone_before_its_gate_opens() {
     let server = server();

@@ -101,7 +101,7 @@ fn the_answer_says_what_becomes_of_the_message() {
     let done = send(&server, &done);
     send(&server, &answers("200 OK", &"x".repeat(70_000)));
     for failure in [
-        answers("404 Not Found", "no such dish"),
+        answers("422 Unprocessable Entity", "no such dish"),
         answers("500 Oops", "the oven is cold"),
         answers("302 Found\r\nLocation: /elsewhere", ""),
         answers("200 OK\r\nContent-Length: 9", "cut"),
@@ -117,8 +117,8 @@ fn the_answer_says_what_becomes_of_the_message() {
 
     let causes = causes(&server, "jobs");
     let codes: Vec<_> = causes.iter().map(|(code, _)| code).collect();
-    assert_eq!(codes, ["HTTP_302", "HTTP_404", "HTTP_500", "NO_ANSWER", "TIMEOUT"]);
-    assert_eq!(causes[1].1, "404 Not Found: no such dish");
+    assert_eq!(codes, ["HTTP_302", "HTTP_422", "HTTP_500", "NO_ANSWER", "TIMEOUT"]);
+    assert_eq!(causes[1].1, "422 Unprocessable Entity: no such dish");
     worker.until_it_says("no such dish; the failure is permanent");
     worker.until_it_says("the oven is cold; this counts as a failed attempt");
     worker.until_it_says("acked without an output");
@@ -138,6 +138,28 @@ fn the_answer_says_what_becomes_of_the_message() {
     ] {
         assert!(requests[0].1.lines().any(|sent| sent == line), "expected {line} in {}", requests[0].1);
     }
+}
+
+#[test]
+fn what_a_proxy_answers_by_itself_is_retried() {
+    let (server, service) = (server(), Service::start(None));
+    server.rail(&["queue", "update", "jobs", "--max-attempts", "2"]).ends(0);
+    for status in ["401 Unauthorized", "403 Forbidden", "404 Not Found", "408 Request Timeout"] {
+        send(&server, &answers(status, ""));
+    }
+    let _worker = Background::rail(&server, &["work", "jobs", "--url", &service.url()]);
+    assert_eq!(counted(&server, "jobs", "acked", 4)["failed"], 4);
+}
+
+#[test]
+#[ignore = "needs a minute or more"]
+fn a_slow_request_is_logged_and_goes_on() {
+    let (server, service) = (server(), Service::start(None));
+    let id = send(&server, &json!({"body": "hang"}));
+    let worker = Background::rail(&server, &["work", "jobs", "--url", &service.url()]);
+    let line = format!("{id}: no response from {} after 60s", service.address);
+    poll(Duration::from_secs(60) + DEADLINE, || Ok(worker.said().contains(&line).then_some(()))).expect("a log line");
+    assert_eq!(counted(&server, "jobs", "leased", 1)["failed"], 0);
 }
 
 #[test]
