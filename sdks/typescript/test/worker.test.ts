@@ -90,7 +90,10 @@ describe("with a real server", { concurrency: true }, () => {
       const { id } = await queue.send(1);
       const handler = () => withCommit({ enqueue: [{ queue: name, body: new Uint8Array(size) }] });
       const show = async () =>
-        JSON.parse(await server.rail(["queue", "show", name, "-o", "json"])) as { dead_letters: number; stats: { failed: number } };
+        JSON.parse(await server.rail(["queue", "show", name, "-o", "json"])) as {
+          dead_letters: number;
+          stats: { failed: number };
+        };
       await during(
         (signal) => queue.work(handler, { signal }),
         () => until("a dead letter", async () => ((await show()).dead_letters > 0 ? true : undefined)),
