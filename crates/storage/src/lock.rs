@@ -9,8 +9,14 @@ use crate::error::OpenError;
 /// An exclusive lock on a directory. It is held until it is dropped, or until the process ends in any way.
 #[derive(Debug)]
 pub struct DirLock {
-    // The lock is released when this file is closed.
-    _file: File,
+    file: File,
+}
+
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread is starting has a copy of the descriptor until its exec.
+        let _ = self.file.unlock();
+    }
 }
 
 impl DirLock {
@@ -39,7 +45,7 @@ impl DirLock {
             .and_then(|()| file.seek(SeekFrom::Start(0)))
             .and_then(|_| writeln!(file, "{}", std::process::id()));
         written.map_err(|error| OpenError::io("write", path, &error))?;
-        Ok(DirLock { _file: file })
+        Ok(DirLock { file })
     }
 }
 
@@ -56,6 +62,7 @@ mod tests {
         assert_eq!(refused, OpenError::Locked { path: path.clone(), pid: Some(std::process::id()) });
         let text = refused.to_string();
         assert!(text.contains("LOCK") && text.contains(&format!("process {}", std::process::id())), "{text}");
+        let _copy_in_a_child = first.file.try_clone().unwrap();
         drop(first);
         DirLock::acquire(&path).unwrap();
     }

@@ -117,11 +117,18 @@ impl Stored {
 pub(super) struct Log {
     path: PathBuf,
     /// Locked as long as the log is open. The file itself cannot be locked, since it is replaced.
-    _lock: File,
+    lock: File,
     /// `None`: a write failed, and what the file holds is not known.
     open: Option<Open>,
     keep: Duration,
     max_bytes: u64,
+}
+
+impl Drop for Log {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread is starting has a copy of the descriptor until its exec.
+        let _ = self.lock.unlock();
+    }
 }
 
 #[derive(Debug)]
@@ -144,7 +151,7 @@ impl Log {
             Err(TryLockError::WouldBlock) => return Err(InboxError::InUse { path: path.to_owned() }),
             Err(TryLockError::Error(failed)) => return Err(error(failed)),
         }
-        let mut log = Self { path: path.to_owned(), _lock: lock, open: None, keep, max_bytes };
+        let mut log = Self { path: path.to_owned(), lock, open: None, keep, max_bytes };
         log.open = Some(log.read(now)?);
         Ok(log)
     }
@@ -441,6 +448,7 @@ mod tests {
         let path = folder.path().join("inbox");
         let log = open(&path).expect("created");
         assert!(matches!(open(&path), Err(InboxError::InUse { .. })));
+        let _copy_in_a_child = log.lock.try_clone().expect("a copy");
         drop(log);
         open(&path).expect("free again");
     }
