@@ -590,12 +590,14 @@ fn a_short_measurement_counts_what_it_sent() {
     assert_eq!(report["ack"]["messages"].as_u64(), Some(200));
     let (p50, max) = (report["enqueue"]["p50_us"].as_u64(), report["enqueue"]["max_us"].as_u64());
     assert!(Some(0) < p50 && p50 <= max, "{report}");
-    // More calls at one time than one session has numbers: none waits for a refused one.
+    // More calls at one time than one session has numbers: none is refused for that.
     let many =
         ["bench", "enqueue", "--unary", "--producers", "1", "--outstanding", "1500", "--duration", "1s", "-o", "json"];
     let report = server.rail(&many).ends(0).json();
-    let longest = report["enqueue"]["max_us"].as_u64().expect("a latency");
-    assert!(longest < 10_000_000, "{report}");
+    assert_eq!(report["errors"], 0, "{report}");
+    let metrics = server.metrics();
+    assert!(metrics.contains("grpc_method=\"Enqueue\",grpc_code=\"OK\""), "{metrics}");
+    assert!(!metrics.contains("SESSION_WINDOW_FULL") && !metrics.contains("FAILED_PRECONDITION"), "{metrics}");
     server.rail(&["queue", "show", "rail-bench"]).ends(4);
 }
 

@@ -64,6 +64,12 @@ impl Server {
         std::fs::read_to_string(self.dir.path().join("http")).expect("an address").trim().to_owned()
     }
 
+    pub(crate) fn metrics(&self) -> String {
+        let mut stream = std::net::TcpStream::connect(self.http()).expect("a connection");
+        stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").expect("a request");
+        std::io::read_to_string(stream).expect("a response")
+    }
+
     /// A program that finds this server where `rail` looks for one.
     pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
