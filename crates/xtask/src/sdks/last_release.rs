@@ -134,7 +134,7 @@ impl<'a> Campaign<'a> {
     fn command(&self, check: &Check<'_>) -> Command {
         let mut bash = self.sdks.command("bash");
         bash.args(["-e", "-c", check.script]).current_dir(&self.tree.0).envs(self.programs.iter().cloned());
-        bash.env(RAIL_BIN, self.rail).env("TICKETRAIL_SDK_OUT", self.sdks.out().join(check.language));
+        bash.env(RAIL_BIN, self.rail).env("TICKETRAIL_TEST_SDK_OUT", self.sdks.out().join(check.language));
         // The Rust programs are projects of their own, and share their dependencies.
         bash.env("CARGO_TARGET_DIR", self.sdks.workspace.target().join("last-release"));
         bash.env_remove("UPDATE_GOLDENFILES");

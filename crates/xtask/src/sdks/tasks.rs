@@ -14,7 +14,7 @@ use crate::tally::Tally;
 use crate::workspace::{RAIL_BIN, Workspace};
 
 /// The environment variable that tells `tasks` where to keep its tools and what it builds.
-const OUT: &str = "TICKETRAIL_SDK_OUT";
+const OUT: &str = "TICKETRAIL_TEST_SDK_OUT";
 
 /// How many SDKs run a task at the same time. Each compiler uses more than one core, but not all the time.
 const AT_ONCE: usize = 2;
