@@ -120,7 +120,7 @@ pub(crate) enum Worked {
     Extend,
 }
 
-fn change() -> impl Strategy<Value = Change> {
+fn change() -> BoxedStrategy<Change> {
     let deadline = prop_oneof![3 => Just(None), 1 => (1u64..300).prop_map(Some)];
     prop_oneof![
         3 => (0u8..4, 0u8..8, deadline).prop_map(|(saga, input, deadline_s)| Change::Start { saga, input, deadline_s }),
@@ -129,9 +129,10 @@ fn change() -> impl Strategy<Value = Change> {
         3 => (0u8..4, any::<u8>()).prop_map(|(saga, step)| Change::Retry { saga, step }),
         1 => (0u8..4).prop_map(|saga| Change::Cancel { saga, force: false }),
     ]
+    .boxed()
 }
 
-fn settling() -> impl Strategy<Value = Settling> {
+fn settling() -> BoxedStrategy<Settling> {
     let verdict = prop_oneof![
         8 => (0..OUTPUTS).prop_map(Worked::Ack),
         2 => Just(Worked::Retry),
@@ -139,10 +140,12 @@ fn settling() -> impl Strategy<Value = Settling> {
         1 => Just(Worked::Release),
         1 => Just(Worked::Extend),
     ];
-    (prop_oneof![9 => 0u8..8, 1 => any::<u8>()], verdict).prop_map(|(lease, verdict)| Settling { lease, verdict })
+    (prop_oneof![9 => 0u8..8, 1 => any::<u8>()], verdict)
+        .prop_map(|(lease, verdict)| Settling { lease, verdict })
+        .boxed()
 }
 
-pub(crate) fn act() -> impl Strategy<Value = Act> {
+pub(crate) fn act() -> BoxedStrategy<Act> {
     let few = |most| prop::collection::vec(settling(), 1..most);
     prop_oneof![
         5 => change().prop_map(|change| Act::Commit { changes: vec![change], settlings: vec![], atomic: false }),
@@ -161,6 +164,7 @@ pub(crate) fn act() -> impl Strategy<Value = Act> {
         1 => Just(Act::Expire),
         1 => Just(Act::UseFormat),
     ]
+    .boxed()
 }
 
 pub(crate) fn story(length: usize) -> impl Strategy<Value = Story> {

@@ -16,7 +16,7 @@ use super::{Act, Aim, ClockMove, NewMessage, NewTime, Scene, Seq, Settling, Whic
 const DAY: u64 = 86_400_000;
 
 /// Limits small enough to be met, and now and then one that is refused.
-fn settings() -> impl Strategy<Value = QueueSettings> {
+fn settings() -> BoxedStrategy<QueueSettings> {
     let small = (
         proptest::option::weighted(0.4, 0u64..8),
         proptest::option::weighted(0.2, 0u64..400),
@@ -49,59 +49,61 @@ fn settings() -> impl Strategy<Value = QueueSettings> {
         proptest::option::weighted(0.4, 0i32..2),
         proptest::option::weighted(0.3, 0i32..2),
     );
-    (small, slow, crowd, time, 0u8..80).prop_map(|(small, slow, crowd, time, odd)| {
-        let (max_depth, max_bytes, lease_ms, max_attempts) = small;
-        let (failure_window_ms, backoff_base_ms, backoff_cap_ms, dead_letter_queue) = slow;
-        let (max_wait_ms, expected_rate_milli, shed, on_group_failure) = crowd;
-        let (ttl_ms, outcome_retention_ms, dedup_window_ms, on_expired, on_exhausted) = time;
-        let mut settings = QueueSettings {
-            max_depth,
-            max_bytes,
-            lease_ms,
-            max_attempts,
-            failure_window_ms,
-            backoff_base_ms,
-            backoff_cap_ms,
-            dead_letter_queue,
-            max_wait_ms,
-            expected_rate_milli,
-            on_group_failure,
-            shed,
-            ttl_ms,
-            outcome_retention_ms,
-            dedup_window_ms,
-            on_expired,
-            on_exhausted,
-            ..QueueSettings::default()
-        };
-        match odd {
-            0 => settings.lease_ms = Some(999),
-            1 => settings.lease_ms = Some(43_200_001),
-            2 => settings.max_attempts = Some(101),
-            3 => settings.failure_window_ms = Some(999),
-            4 => settings.backoff_base_ms = Some(0),
-            5 => settings.backoff_cap_ms = Some(DAY + 1),
-            6 => settings.max_wait_ms = Some(366 * DAY + 1),
-            7 => settings.expected_rate_milli = Some(1_000_000_001),
-            8 => settings.on_group_failure = Some(3),
-            9 => settings.shed = Some(Shed { rules: vec![ShedRule { above_percent: 100, below_priority: 5 }] }),
-            10 => settings.shed = Some(Shed { rules: vec![ShedRule { above_percent: 50, below_priority: 0 }] }),
-            11 => settings.ttl_ms = Some(366 * DAY + 1),
-            12 => settings.outcome_retention_ms = Some(7 * DAY + 1),
-            13 => settings.dedup_window_ms = Some(999),
-            14 => settings.on_expired = Some(2),
-            15 => settings.on_exhausted = Some(-1),
-            16 => settings.owner = Some("ann".into()),
-            17 => settings.age_slo_ms = Some(5_000),
-            18 => settings.runbook_url = Some("https://example.org/orders".into()),
-            _ => {}
-        }
-        // One thing wrong at a time.
-        if odd < 16 {
-            settings.dead_letter_queue = None;
-        }
-        settings
-    })
+    (small, slow, crowd, time, 0u8..80)
+        .prop_map(|(small, slow, crowd, time, odd)| {
+            let (max_depth, max_bytes, lease_ms, max_attempts) = small;
+            let (failure_window_ms, backoff_base_ms, backoff_cap_ms, dead_letter_queue) = slow;
+            let (max_wait_ms, expected_rate_milli, shed, on_group_failure) = crowd;
+            let (ttl_ms, outcome_retention_ms, dedup_window_ms, on_expired, on_exhausted) = time;
+            let mut settings = QueueSettings {
+                max_depth,
+                max_bytes,
+                lease_ms,
+                max_attempts,
+                failure_window_ms,
+                backoff_base_ms,
+                backoff_cap_ms,
+                dead_letter_queue,
+                max_wait_ms,
+                expected_rate_milli,
+                on_group_failure,
+                shed,
+                ttl_ms,
+                outcome_retention_ms,
+                dedup_window_ms,
+                on_expired,
+                on_exhausted,
+                ..QueueSettings::default()
+            };
+            match odd {
+                0 => settings.lease_ms = Some(999),
+                1 => settings.lease_ms = Some(43_200_001),
+                2 => settings.max_attempts = Some(101),
+                3 => settings.failure_window_ms = Some(999),
+                4 => settings.backoff_base_ms = Some(0),
+                5 => settings.backoff_cap_ms = Some(DAY + 1),
+                6 => settings.max_wait_ms = Some(366 * DAY + 1),
+                7 => settings.expected_rate_milli = Some(1_000_000_001),
+                8 => settings.on_group_failure = Some(3),
+                9 => settings.shed = Some(Shed { rules: vec![ShedRule { above_percent: 100, below_priority: 5 }] }),
+                10 => settings.shed = Some(Shed { rules: vec![ShedRule { above_percent: 50, below_priority: 0 }] }),
+                11 => settings.ttl_ms = Some(366 * DAY + 1),
+                12 => settings.outcome_retention_ms = Some(7 * DAY + 1),
+                13 => settings.dedup_window_ms = Some(999),
+                14 => settings.on_expired = Some(2),
+                15 => settings.on_exhausted = Some(-1),
+                16 => settings.owner = Some("ann".into()),
+                17 => settings.age_slo_ms = Some(5_000),
+                18 => settings.runbook_url = Some("https://example.org/orders".into()),
+                _ => {}
+            }
+            // One thing wrong at a time.
+            if odd < 16 {
+                settings.dead_letter_queue = None;
+            }
+            settings
+        })
+        .boxed()
 }
 
 fn retry() -> impl Strategy<Value = RetryPolicy> {
@@ -115,7 +117,7 @@ fn retry() -> impl Strategy<Value = RetryPolicy> {
     ]
 }
 
-pub(super) fn message() -> impl Strategy<Value = NewMessage> {
+pub(super) fn message() -> BoxedStrategy<NewMessage> {
     let size = prop_oneof![8 => 0usize..60, 1 => Just(4_097usize), 1 => 4_000usize..9_000];
     let when = (
         prop_oneof![14 => Just(0u64), 5 => 1u64..20_000, 1 => Just(3_600_000u64)],
@@ -132,8 +134,8 @@ pub(super) fn message() -> impl Strategy<Value = NewMessage> {
         proptest::option::weighted(0.1, retry()),
         prop_oneof![20 => Just(""), 1 => Just("graves"), 1 => Just("mail")],
     );
-    (pick(), size, when, any::<bool>(), keys, end, 0u8..60).prop_map(
-        |(queue, size, (delay_ms, deliver_in_ms), tagged, (group, priority, dedup), end, odd)| {
+    (pick(), size, when, any::<bool>(), keys, end, 0u8..60)
+        .prop_map(|(queue, size, (delay_ms, deliver_in_ms), tagged, (group, priority, dedup), end, odd)| {
             let (ttl_ms, expires_in_ms, retry, dead_letter_queue) = end;
             let mut message = NewMessage {
                 queue,
@@ -171,8 +173,8 @@ pub(super) fn message() -> impl Strategy<Value = NewMessage> {
                 _ => {}
             }
             message
-        },
-    )
+        })
+        .boxed()
 }
 
 pub(super) fn verdict() -> impl Strategy<Value = Verdict> {
@@ -198,7 +200,7 @@ pub(super) fn verdict() -> impl Strategy<Value = Verdict> {
     ]
 }
 
-fn settling() -> impl Strategy<Value = Settling> {
+fn settling() -> BoxedStrategy<Settling> {
     let which = prop_oneof![
         12 => any::<u8>().prop_map(Which::Live),
         3 => any::<u16>().prop_map(Which::Any),
@@ -206,7 +208,7 @@ fn settling() -> impl Strategy<Value = Settling> {
         1 => any::<u8>().prop_map(Which::Nonsense),
         1 => any::<u8>().prop_map(Which::Malformed),
     ];
-    (which, verdict()).prop_map(|(which, verdict)| Settling { which, verdict })
+    (which, verdict()).prop_map(|(which, verdict)| Settling { which, verdict }).boxed()
 }
 
 fn aim() -> impl Strategy<Value = Aim> {
@@ -239,14 +241,14 @@ fn picks() -> impl Strategy<Value = Vec<u8>> {
 }
 
 /// Enqueues, settlements, cancels and reschedules together.
-pub(crate) fn commit() -> impl Strategy<Value = Act> {
+pub(crate) fn commit() -> BoxedStrategy<Act> {
     let messages = proptest::collection::vec(message(), 0..5);
     let settlings = proptest::collection::vec(settling(), 0..3);
     let cancels = prop_oneof![2 => Just(Vec::new()), 1 => proptest::collection::vec(aim(), 0..3)];
     let reschedules = prop_oneof![2 => Just(Vec::new()), 1 => proptest::collection::vec(new_time(), 0..3)];
     let events = prop_oneof![3 => Just(Vec::new()), 1 => proptest::collection::vec(event(), 0..4)];
-    (messages, settlings, cancels, reschedules, events, proptest::bool::weighted(0.9), any::<bool>()).prop_map(
-        |(messages, settlings, cancels, reschedules, events, auto_create, atomic)| Act::Commit {
+    (messages, settlings, cancels, reschedules, events, proptest::bool::weighted(0.9), any::<bool>())
+        .prop_map(|(messages, settlings, cancels, reschedules, events, auto_create, atomic)| Act::Commit {
             messages,
             settlings,
             cancels,
@@ -254,32 +256,35 @@ pub(crate) fn commit() -> impl Strategy<Value = Act> {
             events,
             auto_create,
             atomic,
-        },
-    )
+        })
+        .boxed()
 }
 
 /// A worker hands its work on: it acks messages and enqueues as many, perhaps one more.
-fn hand_on() -> impl Strategy<Value = Act> {
-    (any::<u8>(), 1u8..3, proptest::collection::vec(message(), 1..4)).prop_map(|(first, acks, messages)| {
-        let ack = |nth| Settling { which: Which::Live(first.wrapping_add(nth)), verdict: Verdict::Ack(Ack::default()) };
-        Act::Commit {
-            messages,
-            settlings: (0..acks).map(ack).collect(),
-            cancels: Vec::new(),
-            reschedules: Vec::new(),
-            events: Vec::new(),
-            auto_create: true,
-            atomic: true,
-        }
-    })
+fn hand_on() -> BoxedStrategy<Act> {
+    (any::<u8>(), 1u8..3, proptest::collection::vec(message(), 1..4))
+        .prop_map(|(first, acks, messages)| {
+            let ack =
+                |nth| Settling { which: Which::Live(first.wrapping_add(nth)), verdict: Verdict::Ack(Ack::default()) };
+            Act::Commit {
+                messages,
+                settlings: (0..acks).map(ack).collect(),
+                cancels: Vec::new(),
+                reschedules: Vec::new(),
+                events: Vec::new(),
+                auto_create: true,
+                atomic: true,
+            }
+        })
+        .boxed()
 }
 
 /// Cancels and reschedules alone, or settlements alone.
-fn narrow_commit() -> impl Strategy<Value = Act> {
+fn narrow_commit() -> BoxedStrategy<Act> {
     let settles = (proptest::collection::vec(settling(), 1..5), Just(Vec::new()), Just(Vec::new()));
     let aims = (Just(Vec::new()), proptest::collection::vec(aim(), 0..3), proptest::collection::vec(new_time(), 0..3));
-    (prop_oneof![2 => settles.boxed(), 1 => aims.boxed()], proptest::bool::weighted(0.2)).prop_map(
-        |((settlings, cancels, reschedules), atomic)| Act::Commit {
+    (prop_oneof![2 => settles.boxed(), 1 => aims.boxed()], proptest::bool::weighted(0.2))
+        .prop_map(|((settlings, cancels, reschedules), atomic)| Act::Commit {
             messages: Vec::new(),
             settlings,
             cancels,
@@ -287,16 +292,16 @@ fn narrow_commit() -> impl Strategy<Value = Act> {
             events: Vec::new(),
             auto_create: false,
             atomic,
-        },
-    )
+        })
+        .boxed()
 }
 
-pub(super) fn receive() -> impl Strategy<Value = Act> {
+pub(super) fn receive() -> BoxedStrategy<Act> {
     let max = prop_oneof![30 => 1u32..6, 1 => Just(0u32), 2 => Just(1_000u32), 1 => Just(1_001u32)];
     let max_bytes = prop_oneof![4 => Just(0u64), 1 => 1u64..1_500];
     let lease = prop_oneof![12 => Just(0u64), 10 => 1_000u64..20_000, 1 => Just(999u64)];
-    (picks(), max, max_bytes, lease, 0u8..3, proptest::bool::weighted(0.15)).prop_map(
-        |(mut queues, mut max, max_bytes, lease_ms, worker, auto_ack)| {
+    (picks(), max, max_bytes, lease, 0u8..3, proptest::bool::weighted(0.15))
+        .prop_map(|(mut queues, mut max, max_bytes, lease_ms, worker, auto_ack)| {
             // One thing wrong at a time.
             if lease_ms == 999 {
                 (queues, max) = (vec![0], 1);
@@ -304,12 +309,12 @@ pub(super) fn receive() -> impl Strategy<Value = Act> {
                 queues = vec![0];
             }
             Act::Receive { queues, max, max_bytes, lease_ms, worker, auto_ack }
-        },
-    )
+        })
+        .boxed()
 }
 
 /// A request that is no wrapper.
-pub(crate) fn plain_act() -> impl Strategy<Value = Act> {
+pub(crate) fn plain_act() -> BoxedStrategy<Act> {
     prop_oneof![
         2 => (pick(), settings()).prop_map(|(queue, settings)| Act::Create(queue, settings)),
         4 => (pick(), settings()).prop_map(|(queue, settings)| Act::Update(queue, settings)),
@@ -336,18 +341,19 @@ pub(crate) fn plain_act() -> impl Strategy<Value = Act> {
             .prop_map(|(fences, act)| Act::Fenced(fences, Box::new(act))),
         2 => dependency_act().prop_map(Act::Dependency),
         2 => (pick(), held_back()).prop_map(|(queue, settings)| Act::Update(queue, settings)),
-    ]
+    ].boxed()
 }
 
-fn known_session() -> impl Strategy<Value = Act> {
+fn known_session() -> BoxedStrategy<Act> {
     prop_oneof![
         2 => any::<u8>().prop_map(Act::RenewSession),
         1 => any::<u8>().prop_map(Act::OpenAgain),
         1 => any::<u8>().prop_map(Act::EndSession),
     ]
+    .boxed()
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn act() -> BoxedStrategy<Act> {
     let seq = prop_oneof![
         5 => (0u8..3).prop_map(Seq::Next),
         5 => any::<u8>().prop_map(Seq::Repeat),
@@ -362,6 +368,7 @@ fn act() -> impl Strategy<Value = Act> {
             .prop_map(|(token, again, act)| Act::Token { token, again, act: Box::new(act) }),
         1 => Just(Act::Init),
     ]
+    .boxed()
 }
 
 pub(super) fn clock_move() -> impl Strategy<Value = ClockMove> {
@@ -377,7 +384,7 @@ pub(super) fn clock_move() -> impl Strategy<Value = ClockMove> {
 }
 
 /// Timers fire in entries of their own, as do batches; so does an expiry, whose jitter is heard only after its entry.
-pub(crate) fn scene() -> impl Strategy<Value = Scene> {
+pub(crate) fn scene() -> BoxedStrategy<Scene> {
     let acts = proptest::collection::vec(act(), 1..6);
     prop_oneof![
         1 => clock_move().prop_map(|clock| Scene { clock, acts: vec![Act::Tick] }),
@@ -386,6 +393,7 @@ pub(crate) fn scene() -> impl Strategy<Value = Scene> {
             .prop_map(|(ms, others)| Scene { clock: ClockMove::ToDeadline(ms), acts: vec![Act::Expire { others }] }),
         14 => (clock_move(), acts).prop_map(|(clock, acts)| Scene { clock, acts }),
     ]
+    .boxed()
 }
 
 /// A whole story.

@@ -106,7 +106,7 @@ fn key_act() -> impl Strategy<Value = KeyAct> {
 }
 
 /// Settings of keys, with a `key_by` so often.
-fn settings(has_key_by: f64) -> impl Strategy<Value = QueueSettings> {
+fn settings(has_key_by: f64) -> BoxedStrategy<QueueSettings> {
     use proptest::option::weighted;
     let key_by = prop_oneof![
         20 => Just("header:seller"),
@@ -116,28 +116,30 @@ fn settings(has_key_by: f64) -> impl Strategy<Value = QueueSettings> {
         1 => Just("seller"),
     ];
     let limits = (weighted(0.4, 0u64..4), weighted(0.4, rate()), weighted(0.3, 0u64..4), weighted(0.15, 0u64..8));
-    (weighted(has_key_by, key_by), limits).prop_map(
-        |(key_by, (key_max_leased, key_rate_milli, key_burst, key_max_depth))| QueueSettings {
+    (weighted(has_key_by, key_by), limits)
+        .prop_map(|(key_by, (key_max_leased, key_rate_milli, key_burst, key_max_depth))| QueueSettings {
             key_by: key_by.map(str::to_owned),
             key_max_leased,
             key_rate_milli,
             key_burst,
             key_max_depth,
             ..QueueSettings::default()
-        },
-    )
+        })
+        .boxed()
 }
 
 /// Many messages that are ready at once and of one priority, so that keys contend; and some of any kind.
-fn sold() -> impl Strategy<Value = NewMessage> {
-    (message(), seller(), 0u8..4).prop_map(|(message, seller, kind)| match kind {
-        0 => NewMessage { seller, ..message },
-        1 => NewMessage { seller, delay_ms: 0, deliver_in_ms: None, dedup: 0, ..message },
-        _ => NewMessage { seller, delay_ms: 0, deliver_in_ms: None, dedup: 0, group: 0, priority: None, ..message },
-    })
+fn sold() -> BoxedStrategy<NewMessage> {
+    (message(), seller(), 0u8..4)
+        .prop_map(|(message, seller, kind)| match kind {
+            0 => NewMessage { seller, ..message },
+            1 => NewMessage { seller, delay_ms: 0, deliver_in_ms: None, dedup: 0, ..message },
+            _ => NewMessage { seller, delay_ms: 0, deliver_in_ms: None, dedup: 0, group: 0, priority: None, ..message },
+        })
+        .boxed()
 }
 
-fn commit() -> impl Strategy<Value = Act> {
+fn commit() -> BoxedStrategy<Act> {
     use proptest::collection::vec;
     let verdict = prop_oneof![
         1 => Just(Verdict::Ack(Ack::default())),
@@ -160,9 +162,17 @@ fn commit() -> impl Strategy<Value = Act> {
         prop_oneof![6 => Just(Vec::new()), 1 => vec(new_time, 1..3)],
         prop_oneof![6 => Just(Vec::new()), 1 => vec(event, 1..3)],
     );
-    (parts, proptest::bool::weighted(0.15)).prop_map(|((messages, settlings, cancels, reschedules, events), atomic)| {
-        Act::Commit { messages, settlings, cancels, reschedules, events, auto_create: true, atomic }
-    })
+    (parts, proptest::bool::weighted(0.15))
+        .prop_map(|((messages, settlings, cancels, reschedules, events), atomic)| Act::Commit {
+            messages,
+            settlings,
+            cancels,
+            reschedules,
+            events,
+            auto_create: true,
+            atomic,
+        })
+        .boxed()
 }
 
 fn redrive_of_key(key: &'static str) -> Act {
@@ -178,7 +188,7 @@ fn redrive_of_key(key: &'static str) -> Act {
     })
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn act() -> BoxedStrategy<Act> {
     prop_oneof![
         40 => commit(),
         30 => receive(),
@@ -191,17 +201,18 @@ fn act() -> impl Strategy<Value = Act> {
         1 => prop_oneof![Just("acme"), Just("")].prop_map(redrive_of_key),
         2 => pick().prop_map(Act::Purge),
     ]
+    .boxed()
 }
 
 /// What single acts seldom bring about: a lower default meets keys in line, or a queue loses its keys.
-fn turn_of_events() -> impl Strategy<Value = Scene> {
+fn turn_of_events() -> BoxedStrategy<Scene> {
     let lower = QueueSettings { key_max_leased: Some(1), ..QueueSettings::default() };
     let off = QueueSettings { key_by: Some(String::new()), ..QueueSettings::default() };
     let acts = prop_oneof![
         (receive(), receive()).prop_map(move |(first, second)| vec![first, Act::Update(0, lower.clone()), second]),
         (pick(), commit()).prop_map(move |(pick, then)| vec![Act::Update(pick, off.clone()), Act::Purge(pick), then]),
     ];
-    acts.prop_map(|acts| Scene { clock: ClockMove::By(0), acts })
+    acts.prop_map(|acts| Scene { clock: ClockMove::By(0), acts }).boxed()
 }
 
 /// A story in which `orders` and its dead letters have keys most of the time.
