@@ -10,7 +10,8 @@ use crate::scene::{Scene, run};
 use crate::{node, python, rust};
 
 /// Runs the examples of one language: an order that cannot be carried out ends with a person, and nine jobs are done.
-fn work(start: impl Fn(&str) -> Command) -> anyhow::Result<()> {
+fn work(scene: &Scene, start: impl Fn(&str) -> Command) -> anyhow::Result<()> {
+    scene.rail(&["queue", "create", "orders", "--backoff-base", "100ms"])?;
     let told = run(&mut start("orders"))?;
     let review = told.lines().find(|line| line.starts_with("needs a person: ")).unwrap_or_default();
     ensure!(review.contains("o-2"), "expected the order o-2 to need a person; the output stands above");
@@ -32,7 +33,7 @@ fn the_examples_for_python_work() -> anyhow::Result<()> {
     let programs = python::programs()?;
     let scene = Scene::start()?;
     let address = scene.grpc()?;
-    work(|name| {
+    work(&scene, |name| {
         let mut command = Command::new(programs.join("python3"));
         command.arg(example(&format!("{name}.py"))).arg(&address);
         command
@@ -49,7 +50,7 @@ fn the_examples_for_node_work() -> anyhow::Result<()> {
     for name in ["orders.js", "jobs.js"] {
         std::fs::copy(example(name), folder.join(name))?;
     }
-    work(|name| {
+    work(&scene, |name| {
         let mut command = Command::new("node");
         command.arg(Path::new(&format!("{name}.js"))).arg(&address).current_dir(&folder);
         command
@@ -62,7 +63,7 @@ fn the_examples_for_rust_work() -> anyhow::Result<()> {
     let programs = rust::programs()?;
     let scene = Scene::start()?;
     let address = scene.grpc()?;
-    work(|name| {
+    work(&scene, |name| {
         let mut command = Command::new(programs.join(name));
         command.args(address.split(':'));
         command

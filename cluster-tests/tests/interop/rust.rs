@@ -18,6 +18,7 @@ pub(crate) fn programs() -> anyhow::Result<PathBuf> {
 fn the_sdk_for_rust_works_unmodified() -> anyhow::Result<()> {
     let programs = programs()?;
     let scene = Scene::start()?;
+    scene.shorten_backoff()?;
     run(Command::new(programs.join("kubemq-interop")).arg("tests").arg(scene.grpc()?))?;
     Ok(())
 }

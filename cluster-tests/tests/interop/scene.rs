@@ -38,6 +38,18 @@ impl Scene {
         Ok(Client::builder().address(format!("http://{}", self.grpc()?)).connect()?)
     }
 
+    /// Runs `rail` against the same node.
+    pub(crate) fn rail(&self, args: &[&str]) -> anyhow::Result<()> {
+        let ran = self.cluster.rail(self.at, args)?;
+        ensure!(ran.status.success(), "rail {args:?} failed: {}", String::from_utf8_lossy(&ran.stderr));
+        Ok(())
+    }
+
+    /// Gives new queues the shortest backoff. It has no jitter, so messages that are nacked together come back together.
+    pub(crate) fn shorten_backoff(&self) -> anyhow::Result<()> {
+        self.rail(&["namespace", "set", "default", "--backoff-base", "1ms", "--backoff-cap", "1ms"])
+    }
+
     /// A folder for a test's files, beside those of the nodes.
     pub(crate) fn folder(&self, name: &str) -> anyhow::Result<PathBuf> {
         let folder = self.cluster.beside(name);

@@ -46,7 +46,7 @@ use ticketrail_proto::kubemq::{
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
-pub use self::events::batch::Written;
+pub use self::events::batch::{ClientSignal, Written};
 use self::events::presence::Subscribers;
 use self::spent::SpentStreams;
 use self::transaction::Transactions;

@@ -7,7 +7,8 @@
 //! - `presence`: a queue that is there only while its subscribers listen;
 //! - `generated_id`: subscribers that have a new client id at each start;
 //! - `wildcard`: subscriptions to all channels that match a pattern;
-//! - `listening`: the events of a subscriber, on their way to it.
+//! - `listening`: the events of a subscriber, on their way to it;
+//! - `batch`, `tail`: when they count as read.
 //!
 //! KubeMQ has two kinds of channels of events. What is published to `orders` reaches the subscribers that listen. What is stored in
 //! `orders` reaches those that are away, too, once they are back. The same name may be a channel of each kind, so the topics are
@@ -20,6 +21,7 @@ pub(super) mod presence;
 pub(super) mod publishing;
 mod start;
 mod subscription;
+mod tail;
 mod wildcard;
 
 use ticketrail_core::command::TopicRef;

@@ -78,10 +78,9 @@ pub(super) struct Lease {
 pub(super) enum How {
     /// They are done.
     Ack,
-    /// The client says that they have failed. They can be received again at once.
+    /// The client says that they have failed. The next attempt follows after the queue's backoff.
     Nack,
-    /// The client has vanished. That is a failed attempt, and the next one follows after the queue's backoff: otherwise workers that
-    /// are stopped one after the other would use up all attempts.
+    /// The client has vanished. That is a failed attempt too.
     Vanished,
     /// The client has given them back. Nothing is counted.
     Release,
@@ -93,9 +92,9 @@ pub(super) enum How {
     Extend(u64),
 }
 
-fn failed(code: &str, delay_ms: Option<u64>) -> Verdict {
+fn failed(code: &str) -> Verdict {
     let failure = Some(Failure { code: code.to_owned(), text: String::new() });
-    Verdict::Retry(Retry { failure, delay_ms })
+    Verdict::Retry(Retry { failure, delay_ms: None })
 }
 
 /// The lease, in milliseconds, that a client gives in seconds. `None`: it is too short or too long.
@@ -309,8 +308,8 @@ impl Work {
     pub(super) async fn settle(&self, leases: &[Lease], how: &How) -> Result<(), String> {
         let verdict = match how {
             How::Ack | How::Move(_) | How::Replace(_) => Verdict::Ack(Ack::default()),
-            How::Nack => failed("NACK", Some(0)),
-            How::Vanished => failed("STREAM_ENDED", None),
+            How::Nack => failed("NACK"),
+            How::Vanished => failed("STREAM_ENDED"),
             How::Release => Verdict::Release(Release::default()),
             How::Extend(lease_ms) => Verdict::Extend(Extend { lease_ms: *lease_ms, overdue: false }),
         };
@@ -347,10 +346,10 @@ impl Work {
 
     /// Settles messages for a client that does not do it any more.
     pub(super) async fn settle_for_client(&self, leases: &[Lease], how: &How) {
-        if !leases.is_empty()
-            && let Err(error) = self.settle(leases, how).await
-        {
-            tracing::debug!(error, "messages come back when their leases are over");
+        for leases in leases.chunks(limits::BATCH) {
+            if let Err(error) = self.settle(leases, how).await {
+                tracing::debug!(error, "messages come back when their leases are over");
+            }
         }
     }
 

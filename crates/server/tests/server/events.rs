@@ -184,8 +184,8 @@ async fn stored_events_wait_for_their_subscriber() {
         let queue = server.admin().await.get_queue(request).await.expect("a queue").into_inner().queue;
         queue.and_then(|queue| queue.stats).expect("counters").acked
     };
-    until_async("they are acked", async || acked().await == 2).await;
     drop(events);
+    until_async("they are acked", async || acked().await == 2).await;
     publish(&mut client, "orders", true, &["c", "d"]).await;
     // It goes on where it was, wherever it is asked to begin.
     let mut events = subscribe(&mut client, stored("orders", "mail", Start::StartAtSequence)).await.expect("a stream");

@@ -16,12 +16,22 @@ use ticketrail_proto::kubemq::{
     QueueMessage, QueueMessagePolicy, QueuesDownstreamRequest, QueuesDownstreamRequestType as Type,
     QueuesDownstreamResponse, ReceiveQueueMessagesRequest, Request, StreamQueueMessagesRequest, StreamRequestType,
 };
+use ticketrail_proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Streaming};
 
 use crate::harness::*;
+
+/// A server whose queues have the shortest backoff. It has no jitter, so messages that are nacked together come back together.
+async fn start_with_short_backoff() -> Server {
+    let (server, backoff) = (Server::start().await, Duration::from_millis(1).try_into().ok());
+    let defaults = Some(v1::QueueSettings { backoff_base: backoff, backoff_cap: backoff, ..Default::default() });
+    let set = v1::SetNamespaceRequest { namespace: "default".into(), defaults, ..Default::default() };
+    server.admin().await.set_namespace(set).await.expect("new defaults");
+    server
+}
 
 /// A client that wants to hear of refused settlements, as most SDKs do.
 async fn client(server: &Server) -> KubemqClient<Channel> {
@@ -120,7 +130,7 @@ async fn a_worker_can_tell_equal_items_of_a_saga_apart() {
 
 #[tokio::test]
 async fn a_settlement_comes_before_the_next_poll_of_its_stream() {
-    let server = Server::start().await;
+    let server = start_with_short_backoff().await;
     let mut client = client(&server).await;
     let mut stream = Stream::open(&mut client).await;
     // Nothing is there, and there is nothing to wait for.
@@ -218,7 +228,7 @@ async fn what_a_client_leaves_behind_comes_back() {
 
 #[tokio::test]
 async fn an_older_sdk_has_one_message_on_a_stream() {
-    let server = Server::start().await;
+    let server = start_with_short_backoff().await;
     let mut client = client(&server).await;
     send(&mut client, "orders", &["a"]).await;
     let ask = |kind: StreamRequestType, wait| StreamQueueMessagesRequest {
@@ -258,7 +268,6 @@ async fn what_is_not_served_says_so() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn polls_whose_answers_are_not_read_leave_the_messages_to_others() {
-    use ticketrail_proto::v1;
     let server = Server::start().await;
     let (mut reader, mut greedy) = (server.queues().await, client(&server).await);
     let body = "x".repeat(1 << 20);

@@ -1,7 +1,7 @@
 //! `SubscribeToEvents`: the events of a subscriber, on their way to it.
 //!
-//! As the streams of our own API, this is a state machine that the transport polls. Events that are stored are leased, and acked once
-//! the transport has sent them: the protocol has no ack. What was not sent is there for the next connection.
+//! As the streams of our own API, this is a state machine that the transport polls. Events that are stored are leased, and
+//! [`super::batch`] settles them.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,13 +15,12 @@ use ticketrail_node::call::{ROOM_GRACE, ReceiveCall};
 use ticketrail_proto::kubemq::subscribe::{EventsStoreType as Start, SubscribeType};
 use ticketrail_proto::kubemq::{EventReceive, QueueMessage, QueueMessageAttributes, Subscribe};
 use ticketrail_proto::reason;
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::sync::{oneshot, watch};
 use tokio::time::sleep;
 use tonic::{Code, Request, Response, Status};
 
 use super::Channel;
-use super::batch::{Batches, Subscriber, Written};
+use super::batch::{ClientSignal, Settler, Subscriber, Written};
 use super::generated_id::is_generated;
 use super::presence::{self, Presence, Subscribers};
 use super::subscription::Subscription;
@@ -53,10 +52,9 @@ struct Listening {
     channel: Channel,
     /// Events that were received, each counted as unsent. The first one goes next.
     ready: VecDeque<(Taken, Held)>,
-    subscriber: Subscriber,
-    batches: Batches,
-    /// Settles the leases of the last receive, and outlives the stream.
-    batch: Option<JoinHandle<()>>,
+    settler: Settler,
+    /// Closed once each leased event of the last receive is written or released.
+    batch: Option<oneshot::Sender<()>>,
     /// How many events the transport has taken, and how many it has written.
     given: usize,
     written: watch::Receiver<usize>,
@@ -80,8 +78,7 @@ pub(in crate::kubemq) async fn serve(
 ) -> Result<Response<Outgoing<EventReceive>>, Status> {
     let (share, timeout) = (Share::of(&request), call::timeout(request.metadata()));
     let receiving = share.receive().ok_or_else(Refusal::too_many_receives)?;
-    let agent = request.metadata().get("user-agent").and_then(|agent| agent.to_str().ok());
-    let discards_buffer = agent.is_some_and(|agent| agent.contains("grpc-node-js/"));
+    let signal = request.extensions().get::<ClientSignal>().cloned();
     let request = request.into_inner();
     let is_stored = is_stored(&request)?;
     let (start, start_value) = (request.events_store_type_data(), request.events_store_type_value);
@@ -117,14 +114,14 @@ pub(in crate::kubemq) async fn serve(
         ..Receive::default()
     };
     let (written, outbox) = (Written::default(), Outbox::default());
+    let subscriber = Subscriber { is_stored, is_member: !group.is_empty(), written: written.subscribe(), signal };
     let listening = Listening {
+        settler: batches.start(&work, subscriber),
         closing: if is_stored { batches.stopping() } else { work.queue.closing() },
         work,
         receive,
         channel,
         ready: VecDeque::new(),
-        subscriber: Subscriber { is_member: !group.is_empty(), discards_buffer },
-        batches,
         batch: None,
         given: 0,
         ahead: 0,
@@ -175,7 +172,7 @@ impl Listening {
                 }
             }
             // Their batch has released these events, or is about to.
-            if self.batch.as_ref().is_some_and(|batch| batch.is_finished() || *self.closing.0.borrow()) {
+            if self.batch.as_ref().is_some_and(|batch| batch.is_closed() || *self.closing.0.borrow()) {
                 self.ready.clear();
             }
             if let Some(next) = self.ready.pop_front() {
@@ -202,8 +199,8 @@ impl Listening {
 
     /// Waits for events.
     async fn more(&mut self) -> Result<(), Refusal> {
-        if let Some(batch) = self.batch.take() {
-            let _ = batch.await;
+        if let Some(mut batch) = self.batch.take() {
+            batch.closed().await;
         }
         self.all_written().await;
         // If the queue of a subscriber that listens is gone, its presence makes another one.
@@ -217,9 +214,9 @@ impl Listening {
         match receiving::with_patience(handle, &self.share, call, patience).await {
             Ok(received) => {
                 self.refusals = 0;
-                let events: Vec<_> = received.deliveries.into_iter().map(|event| self.taken(event)).collect();
-                self.batch = self.batches.start(&events, &self.work, &self.written, self.subscriber);
-                for taken in events {
+                self.batch = self.settler.add(&received.deliveries, self.given);
+                for event in received.deliveries {
+                    let taken = self.taken(event);
                     let held = self.share.hold_anyway(taken.message.encoded_len());
                     self.ready.push_back((taken, held));
                 }

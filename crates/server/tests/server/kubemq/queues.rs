@@ -51,7 +51,7 @@ async fn nack(stream: &Stream, polled: &QueuesDownstreamResponse) {
 
 #[tokio::test]
 async fn a_message_is_delivered_as_often_as_its_policy_says() {
-    let server = Server::start().await;
+    let server = start_with_short_backoff().await;
     let mut client = client(&server).await;
     let policy = QueueMessagePolicy {
         max_receive_count: 3,
@@ -80,7 +80,7 @@ async fn a_message_is_delivered_as_often_as_its_policy_says() {
 
 #[tokio::test]
 async fn a_message_whose_attempts_are_used_up_is_never_deleted() {
-    let server = Server::start().await;
+    let server = start_with_short_backoff().await;
     let settings = v1::QueueSettings { max_attempts: Some(2), ..Default::default() };
     let create = v1::CreateQueueRequest { queue: "jobs".into(), settings: Some(settings), ..Default::default() };
     server.admin().await.create_queue(create).await.expect("a queue");
@@ -104,19 +104,32 @@ async fn a_message_whose_attempts_are_used_up_is_never_deleted() {
 }
 
 #[tokio::test]
-async fn a_nack_leaves_a_message_in_its_place() {
-    let server = Server::start().await;
+async fn a_nack_gets_the_backoff_of_its_queue() {
+    let (server, hour) = (Server::start().await, Duration::from_secs(3_600).try_into().ok());
+    let settings = Some(v1::QueueSettings { backoff_base: hour, backoff_cap: hour, ..Default::default() });
+    let create = v1::CreateQueueRequest { queue: "orders".into(), settings, ..Default::default() };
+    server.admin().await.create_queue(create).await.expect("a queue");
     let mut client = client(&server).await;
-    send(&mut client, "orders", &["a", "b"]).await;
+    send(&mut client, "orders", &["a", "b", "c"]).await;
+    let single =
+        [StreamRequestType::ReceiveMessage, StreamRequestType::RejectMessage].map(|kind| StreamQueueMessagesRequest {
+            stream_request_type_data: kind.into(),
+            channel: "orders".into(),
+            ..Default::default()
+        });
+    let mut answers = client.stream_queue_message(tokio_stream::iter(single)).await.expect("a stream").into_inner();
+    while let Some(answer) = answers.message().await.expect("no error") {
+        assert!(!answer.is_error, "{answer:?}");
+    }
     let mut stream = Stream::open(&mut client).await;
-    let one = QueuesDownstreamRequest { max_items: 1, ..get("orders", Duration::from_secs(5)) };
-    stream.ask(one).await;
-    let first = stream.next().await;
-    nack(&stream, &first).await;
-    // KubeMQ sends it to the end, with another number. Then what comes first is not done first.
-    let again = stream.poll("orders", Duration::from_secs(5)).await;
-    assert_eq!(bodies(&again.messages), [b"a", b"b"]);
-    assert_eq!((sequences(&again)[0], counts(&again)), (sequences(&first)[0], vec![2, 1]));
+    let polled = stream.poll("orders", Duration::from_secs(5)).await;
+    assert_eq!(bodies(&polled.messages), [b"b", b"c"]);
+    stream.ask(settle(Type::NAckRange, &polled, &sequences(&polled)[..1])).await;
+    // What a client gives back as it closes has not failed, and does not wait.
+    stream.ask(settle(Type::CloseByClient, &polled, &[])).await;
+    assert_eq!(bodies(&stream.poll("orders", Duration::ZERO).await.messages), [b"c"]);
+    let stats = crate::whole::stats(&server, "orders").await;
+    assert_eq!((stats.delayed, stats.failed), (2, 2));
     server.stop().await;
 }
 
@@ -188,7 +201,7 @@ async fn a_range_is_settled_up_to_an_unknown_number() {
 
 #[tokio::test]
 async fn each_message_of_a_poll_has_its_own_end() {
-    let server = Server::start().await;
+    let server = start_with_short_backoff().await;
     let mut client = client(&server).await;
     send(&mut client, "orders", &["a", "b", "c"]).await;
     let mut stream = Stream::open(&mut client).await;
@@ -199,7 +212,7 @@ async fn each_message_of_a_poll_has_its_own_end() {
     let to = QueuesDownstreamRequest { re_queue_channel: "late".into(), ..settle(Type::ReQueueRange, &polled, &[c]) };
     stream.ask(to).await;
     for (channel, left) in [("orders", b"b"), ("late", b"c")] {
-        assert_eq!(bodies(&stream.poll(channel, Duration::ZERO).await.messages), [left], "{channel}");
+        assert_eq!(bodies(&stream.poll(channel, Duration::from_secs(5)).await.messages), [left], "{channel}");
     }
     server.stop().await;
 }
@@ -279,7 +292,7 @@ async fn a_look_changes_nothing() {
 
 #[tokio::test]
 async fn ack_all_takes_what_waits_and_answers_at_once() {
-    let server = Server::start().await;
+    let server = start_with_short_backoff().await;
     let mut client = client(&server).await;
     send(&mut client, "orders", &["a", "b", "c"]).await;
     let mut stream = Stream::open(&mut client).await;

@@ -24,7 +24,7 @@ fn order(channel: &str, body: impl Into<Bytes>) -> QueueMessage {
 
 #[tokio::test]
 async fn what_was_asked_is_answered_after_the_client_has_ended_its_stream() {
-    let server = Server::start().await;
+    let server = start_with_short_backoff().await;
     let mut client = client(&server).await;
     // The SDK for C# sends, ends its side, and then reads.
     let requests = [
@@ -50,13 +50,13 @@ async fn what_was_asked_is_answered_after_the_client_has_ended_its_stream() {
     let settled = tokio_stream::iter([settle(Type::NAckAll, &polled, &[])]);
     let mut answers = client.queues_downstream(settled).await.expect("a stream").into_inner();
     assert_eq!(answers.message().await.expect("no error"), None);
-    assert_eq!(counts(&polling.poll("orders", Duration::ZERO).await), [2]);
+    assert_eq!(counts(&polling.poll("orders", Duration::from_secs(5)).await), [2]);
     server.stop().await;
 }
 
 #[tokio::test]
 async fn polls_of_two_threads_share_a_stream() {
-    let server = Server::start().await;
+    let server = start_with_short_backoff().await;
     let mut client = client(&server).await;
     let mut stream = Stream::open(&mut client).await;
     let wait =
