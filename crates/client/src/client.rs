@@ -569,8 +569,9 @@ impl ClientBuilder {
     /// Builds the client. It connects when it is first used. Must be called within a Tokio runtime.
     ///
     /// # Errors
-    /// [`Error::Config`] if an address, the token, a certificate or `TICKETRAIL_FOLLOW_HINTS` is not valid.
+    /// [`Error::Config`] if an address, the namespace, the token, a certificate or `TICKETRAIL_FOLLOW_HINTS` is empty or not valid.
     pub fn connect(self) -> Result<Client, Error> {
+        crate::given_empty::refuse("a namespace", &self.namespace)?;
         self.security.token.iter().try_for_each(Token::start)?;
         let routes = match self.channel {
             Some(channel) => Routes::over(self.security.over(channel)),
@@ -605,6 +606,16 @@ mod tests {
         for bad in ["", "http://", "ftp://x", "a b"] {
             let error = Client::builder().address(bad).connect().map(|_| ()).expect_err(bad);
             assert!(matches!(error, Error::Config { .. }), "{bad}: {error}");
+        }
+    }
+
+    #[tokio::test]
+    async fn an_empty_token_or_namespace_is_refused() {
+        for (builder, name) in
+            [(Client::builder().token(" \n"), "token"), (Client::builder().namespace(""), "namespace")]
+        {
+            let error = builder.connect().map(drop).expect_err(name);
+            assert_eq!(error.to_string(), format!("expected a {name}, but got an empty string"));
         }
     }
 

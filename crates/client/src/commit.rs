@@ -103,14 +103,20 @@ impl Commit {
     /// # }
     /// ```
     pub fn publish(mut self, topic: impl Into<String>, event: impl Into<NewEvent>) -> Self {
-        self.parts.publish.push(v1::Publish { topic: topic.into(), event: Some(event.into().into_wire()) });
+        match event.into().into_wire() {
+            Ok(event) => self.parts.publish.push(v1::Publish { topic: topic.into(), event: Some(event) }),
+            Err(error) => self.wrong = self.wrong.or(Some(error)),
+        }
         self
     }
 
     /// Enqueues a message. A commit has at most 1,000 enqueues, 4 MiB together. If the queue does not exist, it is
     /// created, unless the server forbids it.
     pub fn enqueue(mut self, queue: impl Into<String>, message: impl Into<NewMessage>) -> Self {
-        self.parts.enqueue.push(v1::Enqueue { queue: queue.into(), message: Some(message.into().into_wire()) });
+        match message.into().into_wire() {
+            Ok(message) => self.parts.enqueue.push(v1::Enqueue { queue: queue.into(), message: Some(message) }),
+            Err(error) => self.wrong = self.wrong.or(Some(error)),
+        }
         self
     }
 

@@ -7,6 +7,7 @@ use ticketrail_proto::methods::dead_letter_service;
 use ticketrail_proto::v1;
 
 use crate::call::Attempt;
+use crate::given_empty::GivenEmpty;
 use crate::message::DeadLetterReason;
 use crate::queue::Calling;
 use crate::{Client, Error, wire};
@@ -95,7 +96,7 @@ impl DeadLetters {
             queue: self.queue.clone(),
             ..Default::default()
         };
-        RedriveCall { client: self.client.clone(), request }
+        RedriveCall { client: self.client.clone(), request, empty: GivenEmpty::default() }
     }
 
     /// Deletes dead letters for good. Otherwise it is as [`DeadLetters::redrive`].
@@ -129,12 +130,13 @@ impl DeadLetters {
 }
 
 /// A redrive to start; await it. It returns the number of the redrive in its queue, which goes on by itself. A dead letter must
-/// match all that is said here.
+/// match all that is said here. An empty code, group or source is refused.
 #[derive(Debug, Clone)]
 #[must_use = "nothing is moved until it is awaited"]
 pub struct RedriveCall {
     client: Client,
     request: v1::StartRedriveRequest,
+    empty: GivenEmpty,
 }
 
 impl RedriveCall {
@@ -144,7 +146,7 @@ impl RedriveCall {
 
     /// Only messages with this code, as [`DeadLetters::causes`] names it.
     pub fn code(mut self, code: impl Into<String>) -> Self {
-        self.filter().code = code.into();
+        self.filter().code = self.empty.note("a code", code.into());
         self
     }
 
@@ -162,7 +164,7 @@ impl RedriveCall {
 
     /// Only messages of this group.
     pub fn group(mut self, group: impl Into<String>) -> Self {
-        self.filter().group = group.into();
+        self.filter().group = self.empty.note("a group", group.into());
         self
     }
 
@@ -175,7 +177,7 @@ impl RedriveCall {
 
     /// Only messages that came from this queue. Several queues may share a dead-letter queue.
     pub fn source(mut self, queue: impl Into<String>) -> Self {
-        self.filter().source_queue = queue.into();
+        self.filter().source_queue = self.empty.note("a source queue", queue.into());
         self
     }
 
@@ -238,6 +240,7 @@ impl RedriveCall {
     /// # Errors
     /// As for the redrive itself.
     pub async fn count(&self) -> Result<RedriveCount, Error> {
+        self.empty.check()?;
         let answer = self.client.reading().read(|| self.request.clone(), dead_letter_service::COUNT_REDRIVE).await?;
         Ok(RedriveCount {
             messages: answer.messages,
@@ -253,6 +256,7 @@ impl IntoFuture for RedriveCall {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
+            self.empty.check()?;
             let make =
                 |attempt: Attempt| v1::StartRedriveRequest { request_id: Some(attempt.id), ..self.request.clone() };
             let read = |answer: v1::StartRedriveResponse| Ok(Ok(answer.redrive));

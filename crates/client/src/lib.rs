@@ -64,6 +64,7 @@ mod dial;
 mod error;
 mod find;
 mod gap;
+mod given_empty;
 pub mod hook;
 mod json;
 mod key;

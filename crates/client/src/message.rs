@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use ticketrail_proto::v1;
 
+use crate::given_empty::GivenEmpty;
 use crate::saga::SagaDelivery;
 use crate::topic::EventHeader;
 use crate::{DeliveryLimit, Error, KeyHold, Pause, wire};
@@ -14,12 +15,13 @@ use crate::{DeliveryLimit, Error, KeyHold, Pause, wire};
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct NewMessage {
     wire: v1::NewMessage,
+    empty: GivenEmpty,
 }
 
 impl NewMessage {
     /// A message with this body, up to 1 MiB.
     pub fn new(body: impl Into<Bytes>) -> Self {
-        Self { wire: v1::NewMessage { body: body.into(), ..Default::default() } }
+        Self::from_wire(v1::NewMessage { body: body.into(), ..Default::default() })
     }
 
     /// A message with `body` as JSON, and the content type `application/json`.
@@ -80,9 +82,9 @@ impl NewMessage {
         self
     }
 
-    /// The group, at most 256 bytes: the messages of a group are received one after the other, in order.
+    /// The group, 1 to 256 bytes: the messages of a group are received one after the other, in order.
     pub fn group(mut self, group: impl Into<String>) -> Self {
-        self.wire.group = group.into();
+        self.wire.group = self.empty.note("a group", group.into());
         self
     }
 
@@ -92,11 +94,17 @@ impl NewMessage {
         self
     }
 
-    /// Your own key for this message, such as an order number; at most 256 bytes. While the queue remembers it, another
+    /// Your own key for this message, such as an order number; 1 to 256 bytes. While the queue remembers it, another
     /// message with the same key is not added. Its sender gets the first message's id, and
     /// [`Sent::first`](crate::Sent::first) says what became of that message.
     pub fn dedup(mut self, dedup_id: impl Into<String>) -> Self {
-        self.wire.dedup_id = dedup_id.into();
+        self.wire.dedup_id = self.empty.note("a dedup id", dedup_id.into());
+        self
+    }
+
+    /// Removes its dedup id.
+    pub fn without_dedup(mut self) -> Self {
+        self.wire.dedup_id.clear();
         self
     }
 
@@ -155,7 +163,11 @@ impl NewMessage {
     }
 
     pub(crate) fn from_wire(wire: v1::NewMessage) -> Self {
-        Self { wire }
+        Self { wire, empty: GivenEmpty::default() }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        self.empty.check()
     }
 
     /// The message as protobuf, for tools that read or write schedules. It has no headers of the current trace.
@@ -164,11 +176,12 @@ impl NewMessage {
     }
 
     /// For a send.
-    pub(crate) fn into_wire(self) -> v1::NewMessage {
+    pub(crate) fn into_wire(self) -> Result<v1::NewMessage, Error> {
+        self.check()?;
         let wire = self.wire;
         #[cfg(feature = "opentelemetry")]
         let wire = v1::NewMessage { headers: crate::trace::with_span(wire.headers), ..wire };
-        wire
+        Ok(wire)
     }
 }
 

@@ -1,15 +1,19 @@
 //! Producers: many messages in flight over one stream.
 
+mod full_keys;
+
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use ticketrail_proto::v1;
 use ticketrail_proto::v1::queue_service_client::QueueServiceClient;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
+use self::full_keys::FullKeys;
 use crate::error::Reason;
 use crate::message::NewMessage;
 use crate::method::{MERGED_BYTES, MESSAGE_BYTES, service};
@@ -37,7 +41,6 @@ pub struct ProducerBuilder {
     queue: Queue,
     unconfirmed: usize,
     unconfirmed_bytes: usize,
-    wait_for_keys: bool,
 }
 
 impl ProducerBuilder {
@@ -47,37 +50,29 @@ impl ProducerBuilder {
         self
     }
 
-    /// The maximum size of all unconfirmed messages, in bytes. One message always fits. Default 16 MiB.
+    /// The maximum size of all unconfirmed messages, in bytes. One message always fits. As many bytes again may wait for
+    /// full keys. Default 16 MiB.
     pub fn unconfirmed_bytes(mut self, bytes: usize) -> Self {
         self.unconfirmed_bytes = bytes.clamp(1, u32::MAX as usize);
         self
     }
 
-    /// Whether a message waits while its key is at its `key_max_depth`. To keep their order, the messages of all other keys then
-    /// wait too. Default true.
-    ///
-    /// With false, its [`Confirm`] fails at once with [`Reason::QueueFull`], [`Refusal::key`] names the key, and later messages go
-    /// on, even those of its group. The producer still waits for a queue that is full as a whole.
-    pub fn wait_for_keys(mut self, wait: bool) -> Self {
-        self.wait_for_keys = wait;
-        self
-    }
-
     /// Starts the producer. Must be called within a Tokio runtime.
     pub fn start(self) -> Producer {
-        let Self { queue, unconfirmed, unconfirmed_bytes, wait_for_keys } = self;
+        let Self { queue, unconfirmed, unconfirmed_bytes } = self;
         let room = Arc::new(Room {
             messages: Semaphore::new(unconfirmed),
             bytes: Semaphore::new(unconfirmed_bytes),
             unconfirmed,
             unconfirmed_bytes,
+            waiting_bytes: watch::Sender::new(0),
         });
         let (items, queued) = mpsc::channel(unconfirmed);
         let driver = Driver {
             client: queue.client().clone(),
             namespace: queue.client().namespace().to_owned(),
             queue: queue.name().to_owned(),
-            wait_for_keys,
+            full_keys: FullKeys::new(queue.client().clone(), Arc::clone(&room)),
             queued,
             closed: false,
             gathered: Vec::new(),
@@ -85,7 +80,7 @@ impl ProducerBuilder {
             room: Arc::clone(&room),
             failures: 0,
         };
-        Producer { items, room, driver: tokio::spawn(driver.run()) }
+        Producer { items, room, numbers: AtomicU64::new(0), driver: tokio::spawn(driver.run()) }
     }
 }
 
@@ -98,11 +93,16 @@ impl ProducerBuilder {
 /// If the queue is full, the producer waits as long as the server says, and then tries one request at a time until there is
 /// room. A message waits until the timeout of its call ([`RetryPolicy`](crate::RetryPolicy)), and fails at once if the server
 /// names a later time: [`Refusal::retry_after`](crate::Refusal::retry_after) has it. Meanwhile [`Producer::send`] waits once
-/// too many messages are unconfirmed. One full key has the same effect, unless you turn off [`ProducerBuilder::wait_for_keys`].
+/// too many messages are unconfirmed.
 ///
-/// Messages keep their order, with two exceptions. Those that were on their way when the queue became full, the leader
-/// changed or the connection was lost may come before an earlier one that had to be sent again. And while the queue refuses only
-/// low priorities, the others do not wait for them. If the order matters, await each confirmation before the next send.
+/// A full key holds up only its own messages, and later ones of their groups. They wait aside, and no longer count as
+/// unconfirmed. They fail with [`Reason::QueueFull`] if the key accepts none of them for the length of the timeout, or if more than
+/// [`ProducerBuilder::unconfirmed_bytes`] would wait. [`Refusal::key`] then names the key.
+///
+/// Messages keep their order within a key and within a group, with two exceptions. Those that were on their way when the queue
+/// or a key became full, the leader changed or the connection was lost may come before an earlier one that had to be sent again. And
+/// while the queue refuses only low priorities, the others do not wait for them. If the order matters, await each confirmation
+/// before the next send.
 ///
 /// A dropped producer goes on in the background until every message is confirmed or past its deadline.
 /// [`Producer::close`] waits for that.
@@ -124,6 +124,7 @@ impl ProducerBuilder {
 pub struct Producer {
     items: mpsc::Sender<Item>,
     room: Arc<Room>,
+    numbers: AtomicU64,
     driver: JoinHandle<()>,
 }
 
@@ -134,6 +135,8 @@ struct Room {
     bytes: Semaphore,
     unconfirmed: usize,
     unconfirmed_bytes: usize,
+    /// The size of the messages that wait for full keys.
+    waiting_bytes: watch::Sender<usize>,
 }
 
 impl Room {
@@ -161,6 +164,10 @@ struct Item {
     bytes: usize,
     /// When the user sent it.
     since: Instant,
+    /// Its position among all messages of the producer.
+    number: u64,
+    /// The full key for which it waits. Then its size counts in [`Room::waiting_bytes`] alone.
+    waits_for: Option<String>,
     confirm: oneshot::Sender<Result<Sent, Error>>,
 }
 
@@ -185,16 +192,17 @@ fn gone() -> Error {
 impl Producer {
     /// Returns a builder for a producer to `queue`.
     pub fn builder(queue: &Queue) -> ProducerBuilder {
-        ProducerBuilder { queue: queue.clone(), unconfirmed: 256, unconfirmed_bytes: 16 << 20, wait_for_keys: true }
+        ProducerBuilder { queue: queue.clone(), unconfirmed: 256, unconfirmed_bytes: 16 << 20 }
     }
 
     /// Waits for room, then hands over a message. The confirmation means that the message is synced to disk on a quorum.
     ///
     /// # Errors
-    /// If the message has more than 15 MiB, which no server accepts, or if the producer's task has ended because its
-    /// runtime was shut down. The result of the message itself is in [`Confirm`]: as for every change, see [`Error`].
+    /// If the message has an empty group or dedup id, or more than 15 MiB, which no server accepts, or if the producer's task has
+    /// ended because its runtime was shut down. The result of the message itself is in [`Confirm`]: as for every change, see
+    /// [`Error`].
     pub async fn send(&self, message: impl Into<NewMessage>) -> Result<Confirm, Error> {
-        let message = message.into().into_wire();
+        let message = message.into().into_wire()?;
         let size = |map: &std::collections::BTreeMap<String, String>| -> usize {
             map.iter().map(|(name, value)| name.len() + value.len()).sum()
         };
@@ -206,8 +214,10 @@ impl Producer {
         let bytes = bytes.min(self.room.unconfirmed_bytes);
         self.room.take(bytes).await?;
         let (confirm, confirmed) = oneshot::channel();
+        let number = self.numbers.fetch_add(1, Ordering::Relaxed);
+        let item = Item { message, bytes, since: retry::now(), number, waits_for: None, confirm };
         // The message has taken its room, so the channel has a place for it.
-        if self.items.send(Item { message, bytes, since: retry::now(), confirm }).await.is_err() {
+        if self.items.send(item).await.is_err() {
             self.room.give_back(1, bytes);
             return Err(gone());
         }
@@ -220,7 +230,8 @@ impl Producer {
     /// If the producer's task has ended because its runtime was shut down.
     pub async fn flush(&self) -> Result<(), Error> {
         let all = u32::try_from(self.room.unconfirmed).unwrap_or(u32::MAX);
-        self.room.messages.acquire_many(all).await.map(drop).map_err(|_| gone())
+        self.room.messages.acquire_many(all).await.map(drop).map_err(|_| gone())?;
+        self.room.waiting_bytes.subscribe().wait_for(|bytes| *bytes == 0).await.map(drop).map_err(|_| gone())
     }
 
     /// Waits until every message is confirmed or refused, then ends the producer.
@@ -241,7 +252,7 @@ struct Driver {
     client: Client,
     namespace: String,
     queue: String,
-    wait_for_keys: bool,
+    full_keys: FullKeys,
     queued: mpsc::Receiver<Item>,
     /// Whether `queued` is closed.
     closed: bool,
@@ -264,7 +275,7 @@ enum Left {
 impl Driver {
     async fn run(mut self) {
         loop {
-            if self.gathered.is_empty() && self.requests.is_empty() && !self.gather().await {
+            if self.is_idle() && !self.gather().await {
                 return;
             }
             let inner = self.client.changing().inner;
@@ -281,10 +292,21 @@ impl Driver {
             let failed = self.requests.broken(&ended);
             self.fail(failed);
             self.take_all();
+            self.retry_full_keys();
             let failed = self.requests.expire(ended.text());
             self.fail(failed);
             self.failures = self.failures.saturating_add(1);
             tokio::time::sleep(self.client.reading().policy().backoff(self.failures)).await;
+        }
+    }
+
+    fn is_idle(&self) -> bool {
+        self.gathered.is_empty() && self.requests.is_empty() && self.full_keys.is_empty()
+    }
+
+    fn retry_full_keys(&mut self) {
+        for (attempts, items) in self.full_keys.take_due() {
+            self.requests.add(attempts, items);
         }
     }
 
@@ -313,6 +335,10 @@ impl Driver {
 
     /// Makes one request of the gathered messages, up to its maximum size. Returns false if there are none.
     fn ask(&mut self) -> bool {
+        if !self.full_keys.is_empty() {
+            let gathered = std::mem::take(&mut self.gathered);
+            self.gathered = gathered.into_iter().filter_map(|item| self.full_keys.divert(item)).collect();
+        }
         let Some(since) = self.gathered.first().map(|item| item.since) else { return false };
         let attempts = self.client.reading().attempts(true, Duration::ZERO).since(since);
         let latest = since + self.client.reading().policy().timeout / SHARE_OF_TIMEOUT;
@@ -338,6 +364,7 @@ impl Driver {
         let outgoing = link.outgoing.clone();
         loop {
             self.requests.wake();
+            self.retry_full_keys();
             while self.may_send() && link.outgoing.capacity() > 0 {
                 if !self.requests.has_ready() && !self.ask() {
                     break;
@@ -353,10 +380,11 @@ impl Driver {
                 && (self.requests.has_ready() || !self.gathered.is_empty())
                 && link.outgoing.capacity() == 0;
             let takes = !self.closed && self.gathered.len() < BATCH;
-            if self.closed && self.gathered.is_empty() && self.requests.is_empty() {
+            if self.closed && self.is_idle() {
                 return Left::Done;
             }
             let owes = self.requests.in_flight() > 0;
+            let due = self.requests.due().into_iter().chain(self.full_keys.due()).min();
             tokio::select! {
                 biased;
                 came = link.hear(self.client.reading(), owes) => match came {
@@ -368,7 +396,7 @@ impl Driver {
                 },
                 true = has_room(&outgoing), if wants => {}
                 count = self.queued.recv_many(&mut self.gathered, BATCH), if takes => self.closed = count == 0,
-                () = until(self.requests.due()) => {}
+                () = until(due) => {}
             }
         }
     }
@@ -438,20 +466,22 @@ impl Driver {
         }));
     }
 
-    /// Each message has its own result. Messages that were refused because the queue was full are sent again later.
+    /// Each message has its own result. Messages that were refused because the queue or their key was full are sent again later.
     fn results(&mut self, mut asked: Asked<Vec<Item>>, results: Vec<v1::EnqueueResult>, position: Position) {
         if results.len() != asked.work.len() {
             let found = format!("{} for {} messages", results.len(), asked.work.len());
             return self.not_understood(asked, found);
         }
-        let (mut again, mut why) = (Vec::new(), None);
+        let (mut again, mut why, mut of_full_keys) = (Vec::new(), None, Vec::new());
         let items = std::mem::take(&mut asked.work);
         let known = items.into_iter().zip(results).filter_map(|(item, result)| {
             let result = match send::item(result, position) {
                 Ok(Ok(sent)) => Ok(sent),
-                Ok(Err(refusal))
-                    if refusal.reason == Reason::QueueFull && (self.wait_for_keys || refusal.key().is_none()) =>
-                {
+                Ok(Err(refusal)) if refusal.reason == Reason::QueueFull && refusal.key().is_some() => {
+                    of_full_keys.push((item, refusal));
+                    return None;
+                }
+                Ok(Err(refusal)) if refusal.reason == Reason::QueueFull => {
                     why = why.take().filter(has_no_room).or(Some(refusal));
                     again.push(item);
                     return None;
@@ -463,6 +493,9 @@ impl Driver {
         });
         let known: Vec<_> = known.collect();
         self.confirm(known);
+        for (item, refusal) in of_full_keys {
+            self.full_keys.refused(item, refusal);
+        }
         match why {
             Some(refusal) => self.refused(asked.anew(again), Ended::Refused(refusal)),
             None => self.requests.queue_has_room(),
@@ -477,16 +510,20 @@ impl Driver {
         self.fail(told.err());
     }
 
-    fn fail(&self, failed: impl IntoIterator<Item = Failed<Vec<Item>>>) {
+    fn fail(&mut self, failed: impl IntoIterator<Item = Failed<Vec<Item>>>) {
         for (items, error) in failed {
             self.confirm(items.into_iter().map(|item| (item, Err(error.clone()))));
         }
     }
 
     /// Confirms messages, and frees their room.
-    fn confirm(&self, told: impl IntoIterator<Item = (Item, Result<Sent, Error>)>) {
+    fn confirm(&mut self, told: impl IntoIterator<Item = (Item, Result<Sent, Error>)>) {
         let (mut messages, mut bytes) = (0, 0);
         for (item, result) in told {
+            if item.waits_for.is_some() {
+                self.full_keys.confirm(item, result);
+                continue;
+            }
             messages += 1;
             bytes += item.bytes;
             // The user may have dropped the confirmation.

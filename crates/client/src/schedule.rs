@@ -64,7 +64,7 @@ impl Schedule {
     /// `@monthly` or `@yearly`; or `@every` with a duration, such as `@every 90s`.
     pub fn put(&self, expression: impl Into<String>) -> PutSchedule {
         let settings = v1::ScheduleSettings { expression: expression.into(), ..Default::default() };
-        PutSchedule { schedule: self.clone(), settings }
+        PutSchedule { schedule: self.clone(), settings, checked: Ok(()) }
     }
 
     /// Shows the schedule with its last runs, and up to `next_runs` of its next ones: 1 to 100.
@@ -184,6 +184,8 @@ fn times(times: Vec<prost_types::Timestamp>) -> Vec<SystemTime> {
 pub struct PutSchedule {
     schedule: Schedule,
     settings: v1::ScheduleSettings,
+    /// Whether its message or event can be sent.
+    checked: Result<(), Error>,
 }
 
 impl PutSchedule {
@@ -198,16 +200,18 @@ impl PutSchedule {
     }
 
     /// Each run enqueues this message, of at most 64 KiB. It must have no delay, dedup id or time at which it expires.
-    pub fn enqueue(self, queue: impl Into<String>, message: impl Into<NewMessage>) -> Self {
-        let message = Some(message.into().into_proto());
-        self.target(Target::Enqueue(v1::Enqueue { queue: queue.into(), message }))
+    pub fn enqueue(mut self, queue: impl Into<String>, message: impl Into<NewMessage>) -> Self {
+        let message: NewMessage = message.into();
+        self.checked = message.check();
+        self.target(Target::Enqueue(v1::Enqueue { queue: queue.into(), message: Some(message.into_proto()) }))
     }
 
     /// Each run publishes this event, of at most 64 KiB, to a topic that exists. It must have no event id and no version: its
     /// id is made of the schedule's name and the planned time, such as `hourly-prices@2026-12-17T02:00:00Z`.
-    pub fn publish(self, topic: impl Into<String>, event: impl Into<NewEvent>) -> Self {
-        let event = Some(event.into().into_proto());
-        self.target(Target::Publish(v1::Publish { topic: topic.into(), event }))
+    pub fn publish(mut self, topic: impl Into<String>, event: impl Into<NewEvent>) -> Self {
+        let event: NewEvent = event.into();
+        self.checked = event.check();
+        self.target(Target::Publish(v1::Publish { topic: topic.into(), event: Some(event.into_proto()) }))
     }
 
     /// Each run starts this saga.
@@ -263,7 +267,8 @@ impl IntoFuture for PutSchedule {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let Self { schedule, settings } = self;
+            let Self { schedule, settings, checked } = self;
+            checked?;
             change!(
                 schedule,
                 PutScheduleRequest { settings: Some(settings.clone()) },

@@ -249,7 +249,7 @@ impl IntoFuture for SendCall {
             };
             let alone = |message, attempts| request(queue, vec![message], false, attempts, read);
             let call = |headers| async move {
-                sharing::send(client, queue.name(), to_wire(self.message, &headers), alone).await
+                sharing::send(client, queue.name(), to_wire(self.message, &headers)?, alone).await
             };
             client.hooks.send(Outgoing::direct(Operation::Send, queue.name(), 1), call).await
         })
@@ -284,17 +284,17 @@ async fn enqueue<T: Send + 'static>(
 ) -> Result<T, Error> {
     let outgoing = Outgoing::direct(Operation::Send, queue.name(), messages.len());
     let call = move |headers| async move {
-        let messages = messages.into_iter().map(|message| to_wire(message, &headers)).collect();
+        let messages = messages.into_iter().map(|message| to_wire(message, &headers)).collect::<Result<_, _>>()?;
         request(queue, messages, all_or_nothing, queue.client().reading().attempts(true, Duration::ZERO), read).await
     };
     queue.client().hooks.send(outgoing, call).await
 }
 
 /// The message with the headers that hooks have added.
-fn to_wire(message: NewMessage, headers: &Headers) -> v1::NewMessage {
-    let mut message = message.into_wire();
+fn to_wire(message: NewMessage, headers: &Headers) -> Result<v1::NewMessage, Error> {
+    let mut message = message.into_wire()?;
     hook::add(&mut message.headers, headers);
-    message
+    Ok(message)
 }
 
 async fn request<T: Send + 'static>(

@@ -291,7 +291,9 @@ impl State {
         if self.latest.as_ref().is_some_and(|latest| latest.text == text) {
             return Ok(());
         }
-        let mut header = HeaderValue::try_from(format!("Bearer {}", text.trim_start_matches(MARK).trim()))
+        let token = text.trim_start_matches(MARK).trim();
+        crate::given_empty::refuse("a token", token)?;
+        let mut header = HeaderValue::try_from(format!("Bearer {token}"))
             .map_err(|_| Error::Config { expected: "a token of one line", got: "control characters".to_owned() })?;
         header.set_sensitive(true);
         let number = self.latest.as_ref().map_or(0, |latest| latest.number + 1);

@@ -7,6 +7,7 @@ use ticketrail_proto::methods::topic_service;
 use ticketrail_proto::v1;
 
 use crate::call::Attempt;
+use crate::given_empty::GivenEmpty;
 use crate::hook::{self, Headers, Operation, Outgoing};
 use crate::position::{Batch, Position};
 use crate::retry::Attempts;
@@ -65,7 +66,7 @@ impl Topic {
         };
         let (event, alone) = (event.into(), |event, attempts| self.request(vec![event], attempts, read));
         let call =
-            |headers| async move { sharing::send(&self.client, &self.name, to_wire(event, &headers), alone).await };
+            |headers| async move { sharing::send(&self.client, &self.name, to_wire(event, &headers)?, alone).await };
         self.client.hooks.send(Outgoing::direct(Operation::Publish, &self.name, 1), call).await
     }
 
@@ -90,7 +91,7 @@ impl Topic {
             Ok(Ok(Batch { results, position }))
         };
         let call = |headers| async move {
-            let events = events.into_iter().map(|event| to_wire(event, &headers)).collect();
+            let events = events.into_iter().map(|event| to_wire(event, &headers)).collect::<Result<_, _>>()?;
             self.request(events, self.client.reading().attempts(true, Duration::ZERO), read).await
         };
         self.client.hooks.send(Outgoing::direct(Operation::Publish, &self.name, count), call).await
@@ -115,10 +116,10 @@ impl Topic {
 }
 
 /// The event with the headers that hooks have added.
-fn to_wire(event: NewEvent, headers: &Headers) -> v1::NewEvent {
-    let mut event = event.into_wire();
+fn to_wire(event: NewEvent, headers: &Headers) -> Result<v1::NewEvent, Error> {
+    let mut event = event.into_wire()?;
     hook::add(&mut event.headers, headers);
-    event
+    Ok(event)
 }
 
 pub(crate) fn item(result: v1::PublishResult, position: Position) -> Result<Result<Published, Refusal>, Error> {
@@ -147,12 +148,13 @@ pub struct Published {
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct NewEvent {
     wire: v1::NewEvent,
+    empty: GivenEmpty,
 }
 
 impl NewEvent {
     /// An event with this body, up to 1 MiB. It is stored once, however many subscriptions there are.
     pub fn new(body: impl Into<Bytes>) -> Self {
-        Self { wire: v1::NewEvent { body: body.into(), ..Default::default() } }
+        Self::from_wire(v1::NewEvent { body: body.into(), ..Default::default() })
     }
 
     /// An event with `body` as JSON, and the content type `application/json`.
@@ -200,17 +202,17 @@ impl NewEvent {
         self
     }
 
-    /// Your own id for this event; at most 256 bytes. While the topic remembers it, another event with the same id is
+    /// Your own id for this event; 1 to 256 bytes. While the topic remembers it, another event with the same id is
     /// not published.
     pub fn event_id(mut self, id: impl Into<String>) -> Self {
-        self.wire.event_id = id.into();
+        self.wire.event_id = self.empty.note("an event id", id.into());
         self
     }
 
-    /// What the event is about, such as an order number (at most 256 bytes), and the version that it has after this
+    /// What the event is about, such as an order number (1 to 256 bytes), and the version that it has after this
     /// event; 0: none. Each queue delivers the events of one aggregate one after the other, in order.
     pub fn aggregate(mut self, id: impl Into<String>, version: u64) -> Self {
-        self.wire.aggregate_id = id.into();
+        self.wire.aggregate_id = self.empty.note("an aggregate id", id.into());
         self.wire.version = version;
         self
     }
@@ -221,7 +223,11 @@ impl NewEvent {
     }
 
     pub(crate) fn from_wire(wire: v1::NewEvent) -> Self {
-        Self { wire }
+        Self { wire, empty: GivenEmpty::default() }
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        self.empty.check()
     }
 
     /// The event as protobuf, for tools that read or write schedules. It has no headers of the current trace.
@@ -230,11 +236,12 @@ impl NewEvent {
     }
 
     /// For a publish.
-    pub(crate) fn into_wire(self) -> v1::NewEvent {
+    pub(crate) fn into_wire(self) -> Result<v1::NewEvent, Error> {
+        self.check()?;
         let wire = self.wire;
         #[cfg(feature = "opentelemetry")]
         let wire = v1::NewEvent { headers: crate::trace::with_span(wire.headers), ..wire };
-        wire
+        Ok(wire)
     }
 }
 

@@ -53,8 +53,8 @@ impl HintOptions {
         if self.follow.is_some() {
             return Ok(self);
         }
-        let value = std::env::var_os(FOLLOW_HINTS).unwrap_or_default();
-        Ok(Self { follow: parse_follow(&value.to_string_lossy())?, ..self })
+        let follow = std::env::var_os(FOLLOW_HINTS).map(|value| parse_follow(&value.to_string_lossy())).transpose()?;
+        Ok(Self { follow, ..self })
     }
 
     pub(super) fn warn(&self, text: &str) {
@@ -65,11 +65,10 @@ impl HintOptions {
     }
 }
 
-fn parse_follow(value: &str) -> Result<Option<bool>, Error> {
+fn parse_follow(value: &str) -> Result<bool, Error> {
     match value.to_ascii_lowercase().as_str() {
-        "" => Ok(None),
-        "true" | "1" => Ok(Some(true)),
-        "false" | "0" => Ok(Some(false)),
+        "true" | "1" => Ok(true),
+        "false" | "0" => Ok(false),
         _ => {
             Err(Error::Config { expected: "true, false, 1 or 0 in TICKETRAIL_FOLLOW_HINTS", got: format!("{value:?}") })
         }
@@ -119,13 +118,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_variable_is_a_boolean_or_empty() {
-        for (value, follow) in
-            [("", None), ("true", Some(true)), ("1", Some(true)), ("FALSE", Some(false)), ("0", Some(false))]
-        {
+    fn the_variable_is_a_boolean() {
+        for (value, follow) in [("true", true), ("1", true), ("FALSE", false), ("0", false)] {
             assert_eq!(parse_follow(value).expect(value), follow);
         }
-        for value in ["no", "off", "2", "false,"] {
+        for value in ["", "no", "off", "2", "false,"] {
             let error = parse_follow(value).expect_err(value).to_string();
             assert!(error.contains(FOLLOW_HINTS) && error.contains(value), "{error}");
         }

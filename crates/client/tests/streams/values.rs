@@ -1,4 +1,4 @@
-//! Values on their way through a step: as its input, as an earlier step's output, and as its own.
+//! Values on their way through a step: as its input, as an earlier step's output, and as its own. Values that are refused.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use ticketrail_client::Output;
 use ticketrail_client::saga::{Call, MemoryInbox, Participant};
+use ticketrail_client::{Error, NewEvent, NewMessage, Output};
 use ticketrail_poll::until;
 use ticketrail_proto::v1;
 
@@ -53,6 +53,52 @@ async fn the_declared_type_decides() {
         assert_eq!(found, format!("[{expected},{expected}]"));
     }
     assert_eq!([round_trip::<u64>("19.99").await, round_trip::<u64>(wide).await], ["reject DECODE"; 2]);
+}
+
+#[tokio::test]
+async fn an_empty_id_or_group_is_refused_however_it_is_sent() {
+    let server = Server::start(Duration::from_secs(30)).await;
+    let client = server.client();
+    let (queue, topic, nightly) =
+        (client.queue("orders"), client.topic("orders"), || client.schedule("nightly").put("@daily"));
+    let assert_refused = |results: Vec<Result<(), Error>>, name: &str| {
+        for result in results {
+            assert_eq!(result.expect_err(name).to_string(), format!("expected {name}, but got an empty string"));
+        }
+    };
+    for (message, name) in [(NewMessage::new("x").dedup(""), "a dedup id"), (NewMessage::new("x").group(""), "a group")]
+    {
+        let results = vec![
+            queue.send(message.clone()).await.map(drop),
+            queue.send_batch([NewMessage::new("fine"), message.clone()]).await.map(drop),
+            queue.producer().send(message.clone()).await.map(drop),
+            client.commit().enqueue("orders", message.clone()).send().await.map(drop),
+            nightly().enqueue("orders", message).await.map(drop),
+        ];
+        assert_refused(results, name);
+    }
+    for (event, name) in
+        [(NewEvent::new("x").event_id(""), "an event id"), (NewEvent::new("x").aggregate("", 0), "an aggregate id")]
+    {
+        let results = vec![
+            topic.publish(event.clone()).await.map(drop),
+            topic.publish_batch([event.clone()]).await.map(drop),
+            client.commit().publish("orders", event.clone()).send().await.map(drop),
+            nightly().publish("orders", event).await.map(drop),
+        ];
+        assert_refused(results, name);
+    }
+    assert_eq!(server.held(), 0);
+}
+
+#[tokio::test]
+async fn an_empty_filter_does_not_discard_all_dead_letters() {
+    let server = Server::start(Duration::from_secs(30)).await;
+    let discard = || server.client().dead_letters("orders.dlq").discard();
+    for call in [discard().code(""), discard().group(""), discard().source("")] {
+        assert!(matches!(call.count().await, Err(Error::Config { .. })));
+        assert!(matches!(call.await, Err(Error::Config { .. })));
+    }
 }
 
 #[test]
