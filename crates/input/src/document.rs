@@ -1,8 +1,9 @@
 //! Files in TOML, YAML or JSON, as one tree that knows the line of each value and how it was written.
 //!
 //! What a value means is decided by who asks for it: `007` is the number 7 where a number is wanted, and the text `007` where a text
-//! is. An empty value in YAML is an empty table or list where one is wanted.
+//! is. An empty value in YAML is an empty table or list where one is wanted, unless [`Node::refuse_empty`] has refused it.
 
+mod budget;
 mod deserialize;
 mod error;
 mod from_toml;
@@ -11,6 +12,7 @@ mod yaml_losses;
 
 use serde::de::DeserializeOwned;
 
+use self::error::Error;
 use crate::{Mistake, quoted};
 
 /// A value, and its line.
@@ -75,17 +77,46 @@ pub enum Content {
     Text,
 }
 
+/// What to do about an empty string or a null under these keys. `None`: it is allowed there.
+pub type Remedy = fn(&[&str], &Value) -> Option<&'static str>;
+
 impl Node {
-    /// Parses TOML.
+    /// Parses TOML. A file with too many values is a mistake without a line.
     pub fn from_toml(text: &str) -> Result<Self, Mistake> {
+        budget::check_toml(text)?;
         from_toml::parse(text)
     }
 
     /// Parses YAML with one document, or JSON. A value that would lose characters to YAML's syntax is refused. `content` tells
     /// what a value may contain, from the keys that lead to it.
     pub fn from_yaml(text: &str, content: fn(&[&str]) -> Content) -> Result<Self, Mistake> {
-        yaml_losses::check(text, content)?;
-        from_yaml::parse(text)
+        let text = from_yaml::escape_json(text);
+        budget::check_yaml(&text)?;
+        yaml_losses::check(&text, content)?;
+        from_yaml::parse(&text)
+    }
+
+    /// Refuses the first empty string or null, which an unset variable in a template may have left.
+    pub fn refuse_empty(&self, remedy: Remedy) -> Result<(), Mistake> {
+        self.refuse_empty_under(&[], remedy).map_err(|error| error.at(self.line).into())
+    }
+
+    fn refuse_empty_under(&self, keys: &[&str], remedy: Remedy) -> Result<(), Error> {
+        match &self.value {
+            Value::Table(entries) => entries.iter().try_for_each(|entry| {
+                let keys = [keys, &[entry.key.as_str()]].concat();
+                entry.node.refuse_empty_under(&keys, remedy).map_err(|error| error.within(entry, false))
+            }),
+            Value::List(items) => items
+                .iter()
+                .try_for_each(|item| item.refuse_empty_under(keys, remedy).map_err(|error| error.at(item.line))),
+            Value::Plain(..) => Ok(()),
+            Value::Text(text) if !text.is_empty() => Ok(()),
+            Value::Text(_) | Value::Nothing => match remedy(keys, &self.value) {
+                Some(remedy) => Err(Error::new(format!("the value is empty; {remedy}"))),
+                None => Ok(()),
+            },
+        }
     }
 
     /// Reads the value as a `T`. A mistake has the line, and the keys that lead there.

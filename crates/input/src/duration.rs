@@ -27,6 +27,35 @@ pub fn duration(text: &str) -> Result<Duration, String> {
     if sum > LONGEST { Err(wrong(TOO_LONG)) } else { Ok(sum) }
 }
 
+/// Parses a duration that says when something happens. Months and years are refused: people mean the calendar's, but as durations
+/// they have 30.44 and 365.25 days.
+pub fn delay(text: &str) -> Result<Duration, String> {
+    let delay = duration(text)?;
+    if has_months_or_years(text) {
+        return Err(format!("{} has no fixed length; write it in days, such as 30d", quoted(text)));
+    }
+    Ok(delay)
+}
+
+/// Whether a duration has a unit that is longer than a week.
+pub fn has_months_or_years(text: &str) -> bool {
+    let is_long = |unit: &str| part("1", unit).is_ok_and(|length| length.as_secs() > 7 * DAY_SECONDS);
+    text.split(|c: char| !c.is_alphabetic()).any(is_long)
+}
+
+/// A duration as text, exactly, and in no unit above days: `90days 12h`.
+pub fn duration_text(duration: Duration) -> String {
+    let days = duration.as_secs() / DAY_SECONDS;
+    let rest = duration - Duration::from_secs(days * DAY_SECONDS);
+    let (unit, rest_text) = (if days == 1 { "day" } else { "days" }, humantime::format_duration(rest));
+    match (days, rest.is_zero()) {
+        (0, _) => rest_text.to_string(),
+        (_, true) => format!("{days}{unit}"),
+        (_, false) => format!("{days}{unit} {rest_text}"),
+    }
+}
+
+const DAY_SECONDS: u64 = 24 * 3_600;
 const TOO_LONG: &str = ", which is more than 10,000 years";
 
 /// One number with its unit. The error continues a sentence.
@@ -84,7 +113,17 @@ mod tests {
         for millis in [0, 1, 999, 61_000, 86_400_000, 400 * 86_400_000 + 7] {
             let length = Duration::from_millis(millis);
             assert_eq!(duration(&humantime::format_duration(length).to_string()), Ok(length));
+            assert_eq!(delay(&duration_text(length)), Ok(length));
         }
+        assert_eq!(duration_text(Duration::from_secs(90 * DAY_SECONDS + 60)), "90days 1m");
+    }
+
+    #[test]
+    fn a_delay_has_no_months_or_years() {
+        for text in ["1month", "2 Months", "1y", "1d 1year", "0.5years"] {
+            assert!(delay(text).is_err_and(|error| error.contains("in days")), "{text}");
+        }
+        assert_eq!(delay("5w 1min"), Ok(Duration::from_secs(35 * DAY_SECONDS + 60)));
     }
 
     #[test]

@@ -1,19 +1,35 @@
 //! YAML as a tree.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::{Error, NonFiniteFloatPolicy, Spanned};
 
 use super::{Entry, Node, Plain, Value, yaml_losses};
+use crate::limits::VALUES;
 use crate::{Mistake, quoted};
-
-/// The most values, once aliases are expanded. A few lines of aliases can stand for billions.
-const NODES: usize = 1_000_000;
 
 /// The longest key, in characters as written. YAML allows 1,024, but in JSON the name of a header may be 16 KiB of escapes.
 pub(super) const KEY_CHARACTERS: usize = 128 << 10;
+
+/// If the text is JSON, escapes the characters that its strings may contain as they are, but those of YAML may not.
+pub(super) fn escape_json(text: &str) -> Cow<'_, str> {
+    let needs_escape =
+        |character: char| matches!(character, '\u{7f}'..='\u{9f}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}');
+    if !text.contains(needs_escape) || serde_json::from_str::<IgnoredAny>(text).is_err() {
+        return Cow::Borrowed(text);
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        match needs_escape(character) {
+            true => escaped.push_str(&format!("\\u{:04x}", u32::from(character))),
+            false => escaped.push(character),
+        }
+    }
+    Cow::Owned(escaped)
+}
 
 pub(super) fn parse(text: &str) -> Result<Node, Mistake> {
     // The parser takes this character for the end of the file.
@@ -25,10 +41,10 @@ pub(super) fn parse(text: &str) -> Result<Node, Mistake> {
         // Many queues may share the settings of one anchor.
         budget: serde_saphyr::budget! {
             enforce_alias_anchor_ratio: false,
-            max_aliases: NODES,
-            max_merge_keys: NODES,
-            max_nodes: NODES,
-            max_events: 2 * NODES,
+            max_aliases: VALUES,
+            max_merge_keys: VALUES,
+            max_nodes: VALUES,
+            max_events: 2 * VALUES,
             simple_key_max_lookahead: KEY_CHARACTERS,
         },
         non_finite_float_policy: NonFiniteFloatPolicy::PassThrough,
@@ -96,7 +112,7 @@ fn mistake(text: &str, error: &Error) -> Mistake {
         "what follows << is not a table".to_owned()
     } else if matches!(error, Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } | Error::AliasError { .. })
     {
-        format!("it is nested too deeply, or has more than {NODES} values with its aliases expanded")
+        format!("it is nested too deeply, or has more than {VALUES} values with its aliases expanded")
     } else {
         "a key or value here cannot be read; put null, and texts with { } [ ] or :, in quotes".to_owned()
     };

@@ -186,6 +186,20 @@ fn comments_anchors_and_the_tags_of_yaml_keep_their_meaning() {
 }
 
 #[test]
+fn an_empty_string_or_a_null_is_refused_with_its_line_and_keys() {
+    let refuse = |text: &str| {
+        let root = Node::from_yaml(text, content).expect("YAML");
+        root.refuse_empty(|keys, _| (keys.last() != Some(&"owner")).then_some("fill it")).map_err(|it| it.to_string())
+    };
+    assert_eq!(refuse("a: {owner: '', tags: [], keys: {'': {}}, depth: 0, when: ' '}"), Ok(()));
+    for empty in ["''", "\"\"", "null", "~", "", "|"] {
+        let refused = refuse(&format!("a:\n  when: {empty}\nb: 1\n"));
+        assert_eq!(refused, Err("line 2: a.when: the value is empty; fill it".to_owned()), "{empty}");
+    }
+    assert_eq!(refuse("a:\n  - x\n  - ''\n"), Err("line 3: a: the value is empty; fill it".to_owned()));
+}
+
+#[test]
 fn a_whole_number_is_never_rounded() {
     let read = |text: &str| Node::from_toml(&format!("n = {text}"))?.read::<BTreeMap<String, u64>>().map(|it| it["n"]);
     assert_eq!(read("9007199254740993.0"), Ok(9_007_199_254_740_993));
