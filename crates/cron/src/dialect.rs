@@ -83,6 +83,9 @@ impl fmt::Display for Ambiguity {
 /// It is wrong, or it is ambiguous.
 pub fn admit(expression: &str) -> Result<String, TimingError> {
     let expression = expression.trim();
+    if let Some(duration) = every::duration_of(expression).filter(|duration| every::has_months_or_years(duration)) {
+        return Err(TimingError::MonthsOrYears(duration.to_owned()));
+    }
     if let Some(agreed) = Fields::cut(expression).ok().and_then(|fields| agreed(&fields)) {
         return agreed.pattern().map(|_| agreed.to_string());
     }
@@ -99,7 +102,7 @@ pub fn admit(expression: &str) -> Result<String, TimingError> {
 /// The spellings that can stand for an expression. Empty: it needs none, or it is wrong.
 pub(crate) fn readings(expression: &str) -> Vec<Reading> {
     let mut readings = match every::duration_of(expression) {
-        Some(duration) => every::readings(duration),
+        Some(duration) => Vec::from_iter(every::reading(duration)),
         None => Fields::cut(expression).ok().and_then(|fields| of_cron(&fields)).unwrap_or_default(),
     };
     readings.retain(|reading| rule(&reading.spelling).is_ok());

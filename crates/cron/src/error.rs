@@ -27,6 +27,12 @@ pub enum TimingError {
     /// The time after `@every` is wrong.
     #[error("expected 1 second to 366 days after @every, such as 90s or 1h 30m, but got {0:?}")]
     Every(String),
+    /// The time after `@every` counts months or years.
+    #[error(
+        "@every needs a fixed interval, which {0:?} is not; for months and years, use a cron expression such as @monthly, \
+         @yearly or \"0 0 1 */3 *\""
+    )]
+    MonthsOrYears(String),
     /// Schedulers differ on what it means.
     #[error(
         "expected an expression that all schedulers read alike, but {got:?} is ambiguous; write {}",
@@ -92,6 +98,7 @@ impl TimingError {
             | TimingError::Field { .. }
             | TimingError::Never(_)
             | TimingError::Every(_)
+            | TimingError::MonthsOrYears(_)
             | TimingError::Ambiguous { .. }
             | TimingError::ZoneInside(_)
             | TimingError::Reboot

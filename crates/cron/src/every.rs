@@ -1,5 +1,7 @@
 //! `@every` and its duration.
 
+use std::time::Duration;
+
 use crate::{Reading, TimingError};
 
 /// The shortest time between two runs. Cron expressions know nothing shorter either.
@@ -17,28 +19,27 @@ pub(crate) fn duration_of(expression: &str) -> Option<&str> {
 
 /// The milliseconds between two runs of a stored schedule. Its `M` is minutes, and a blank does not end a number.
 pub(crate) fn period_ms(duration: &str) -> Result<u64, TimingError> {
-    let read = ticketrail_input::duration(&spell(duration, "m")).ok();
+    let read = ticketrail_input::duration(&spell(duration)).ok();
     let ms = read.and_then(|read| u64::try_from(read.as_millis()).ok());
     ms.filter(|ms| (MIN_MS..=MAX_MS).contains(ms)).ok_or_else(|| TimingError::Every(duration.to_owned()))
 }
 
-/// The expressions that may stand for a duration that a new schedule cannot have. The first is what a stored one does.
-pub(crate) fn readings(duration: &str) -> Vec<Reading> {
-    if ticketrail_input::duration(duration).is_ok() {
-        return Vec::new();
-    }
-    let [minutes, months] = ["m", "months"].map(|unit| format!("{EVERY} {}", spell(duration, unit)));
-    if minutes == months {
-        return vec![Reading::new(minutes, "without the blanks")];
-    }
-    vec![Reading::new(minutes, "minutes"), Reading::new(months, "months of 30.44 days")]
+/// Whether a duration counts months or years. A stored schedule takes them for 30.44 and 365.25 days.
+pub(crate) fn has_months_or_years(duration: &str) -> bool {
+    ticketrail_input::has_months_or_years(&spell(duration))
 }
 
-/// The duration without blanks, and with `unit` in place of each unit `M`.
-fn spell(duration: &str, unit: &str) -> String {
-    let signs: Vec<char> = duration.chars().filter(|sign| !sign.is_whitespace()).collect();
-    let words = signs.chunk_by(|a, b| a.is_alphabetic() == b.is_alphabetic());
-    words
-        .map(|word| if word == ['M'] { unit.to_owned() } else { String::from_iter(word).to_ascii_lowercase() })
-        .collect()
+/// For a duration that a new schedule cannot have, the expression that does what a stored one does.
+pub(crate) fn reading(duration: &str) -> Option<Reading> {
+    if has_months_or_years(duration) {
+        let period = ticketrail_input::duration_text(Duration::from_millis(period_ms(duration).ok()?));
+        return Some(Reading::new(format!("{EVERY} {period}"), "a fixed interval"));
+    }
+    let sense = if duration.contains('M') { "minutes" } else { "without the blanks" };
+    ticketrail_input::duration(duration).is_err().then(|| Reading::new(format!("{EVERY} {}", spell(duration)), sense))
+}
+
+/// The duration without blanks and in lower case, which turns `M` into minutes.
+fn spell(duration: &str) -> String {
+    duration.split_whitespace().collect::<String>().to_ascii_lowercase()
 }

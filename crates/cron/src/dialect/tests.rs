@@ -82,7 +82,7 @@ fn what_schedulers_differ_on_is_refused_with_each_spelling() {
         ("0 0 */2 * 1", &["0 0 1-31/2 * +1", "0 0 1-31/2 * 1"]),
         ("0 0 1,* * MON", &["0 0 * * *", "0 0 * * MON"]),
         ("0 23-0 */2 * MON", &["0 0,23 1-31/2 * +MON", "0 0,23 1-31/2 * MON"]),
-        ("@every 5M", &["@every 5m", "@every 5months"]),
+        ("@every 5M", &["@every 5m"]),
         ("@EVERY 1H30M", &["@every 1h30m"]),
     ] {
         assert_eq!(spellings(expression), expected);
@@ -103,12 +103,25 @@ fn a_stored_expression_keeps_its_times() {
         ("0 9 */1 * 1", "Thu01 09:00 Fri02 09:00 Sat03 09:00", "0 9 * * *"),
         ("@every 5M", "Thu01 00:05 Thu01 00:10 Thu01 00:15", "@every 5m"),
         ("@every 1 30m", "Thu01 02:10 Thu01 04:20 Thu01 06:30", "@every 130m"),
+        ("@every 1month", "Sat31 10:33 Mon02 21:07 Thu02 07:40", "@every 30days 10h 33m 36s"),
     ] {
         assert_eq!(runs(expression, "%a%d %H:%M"), expected);
         assert_eq!(Ambiguity::of(expression).unwrap().runs_as, runs_as);
     }
     // All agree on this one, so a new schedule gets what they mean.
     assert_eq!(admit("0 9 */1 * 1").as_deref(), Ok("0 9 * * 1"));
+}
+
+#[test]
+fn a_new_interval_has_no_months_or_years() {
+    for duration in ["1month", "3 Months", "1y", "2years", "1d 1month"] {
+        let error = admit(&format!("@every {duration}")).expect_err(duration);
+        assert_eq!(error, TimingError::MonthsOrYears(duration.to_owned()));
+        assert!(error.to_string().contains("use a cron expression"), "{error}");
+    }
+    for expression in ["@every 4w", "@every 366d", "@every 30days 10h 33m 36s", "0 0 1 */3 *"] {
+        assert_eq!(admit(expression).as_deref(), Ok(expression));
+    }
 }
 
 #[test]

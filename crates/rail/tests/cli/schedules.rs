@@ -96,6 +96,7 @@ fn an_ambiguous_expression_is_refused_with_spellings_that_are_taken() {
         assert_eq!(put(spelling).ends(0).json()["expression"], spelling);
     }
     assert_eq!(put("0 0/15 * * * ? *").ends(0).json()["expression"], "0 0/15 * * * ? *");
+    put("@every 1month").ends(2).says("use a cron expression");
     put("CRON_TZ=Europe/Berlin 30 2 * * *").ends(2).says("--time-zone");
     server.rail(&["check", "schedules"]).ends(0);
 }
