@@ -81,24 +81,30 @@ impl Conninfo {
         Ok(conninfo)
     }
 
-    /// Calls `report` once for each thing that `psql` would accept, but that is probably not meant: a file that is named and
-    /// missing, or a connection that ends up without TLS because a certificate is wrong.
+    /// Calls `report` once for each thing that `psql` would accept, but that is probably not meant: a client certificate that is
+    /// named and missing, or a connection that ends up without TLS because a certificate is wrong.
     pub fn report(mut self, report: impl Fn(&str) + Send + Sync + 'static) -> Self {
         self.report = Arc::new(report);
         self
     }
 
     /// Takes what is missing from the service file, and then from the `PG*` variables. From here on, the default files in `HOME`
-    /// count, too. `variable` reads one variable; an empty one counts as unset.
+    /// count, too. `variable` reads one variable; an empty one counts as unset, unless it is about TLS.
     ///
     /// # Errors
     /// [`Error::Invalid`] if a value is not supported, a service is not defined, or parameters contradict each other.
     pub fn environment(mut self, variable: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
+        let is_empty = |name: &str| variable(name).is_some_and(|value| value.is_empty());
         let variable = |name: &str| variable(name).filter(|value| !value.is_empty());
         self.home = variable("HOME").map(PathBuf::from);
         let (first, others): (Vec<_>, Vec<_>) = PARAMETERS.iter().partition(|one| one.name.starts_with("service"));
         self.add_variables(&first, variable)?;
         self.add_service(variable("PGSYSCONFDIR"))?;
+        let is_about_tls = |one: &&Parameter| one.variable.starts_with("PGSSL") || one.name == "channel_binding";
+        let mut open = PARAMETERS.iter().filter(is_about_tls).filter(|one| !self.values.contains_key(one.name));
+        if let Some(empty) = open.find(|one| is_empty(one.variable)) {
+            return Err(Error::invalid("a value, or no variable at all", format!("an empty {}", empty.variable)));
+        }
         self.add_variables(&others, variable)?;
         if variable("PGREQUIRESSL").is_some_and(|value| value.starts_with('1')) {
             self.add("sslmode", "require".into(), "PGREQUIRESSL")?;

@@ -57,7 +57,7 @@ fn the_string_goes_before_the_service_and_that_before_the_variables() {
         ("PGHOST", "variable"),
         ("PGPORT", "4"),
         ("PGUSER", "ann"),
-        ("PGSSLMODE", ""),
+        ("PGDATABASE", ""),
         ("PGREQUIRESSL", "1"),
     ];
     assert_eq!(values("postgres://url", &variables), "host=url|port=2|service=shop|sslmode=require|user=ann");
@@ -66,6 +66,14 @@ fn the_string_goes_before_the_service_and_that_before_the_variables() {
     assert_eq!(values("postgres://url", &[("PGPORT", "4")]), "host=url|port=4");
     let zone = read("", &[("PGTZ", "it's"), ("PGGEQO", "default")]).expect("valid");
     assert_eq!(zone.local_settings(), "SET LOCAL timezone = E'it''s';");
+}
+
+#[test]
+fn an_empty_variable_does_not_turn_tls_off() {
+    for name in ["PGSSLMODE", "PGSSLROOTCERT", "PGSSLCRL", "PGCHANNELBINDING"] {
+        assert!(refusal("postgres://url", &[(name, "")]).ends_with(&format!("an empty {name}")), "{name}");
+    }
+    assert_eq!(values("postgres://url?sslmode=require", &[("PGSSLMODE", "")]), "host=url|sslmode=require");
 }
 
 #[test]

@@ -159,7 +159,8 @@ const USUAL: &str = "
     | user=clear | clear clear
     | sslmode=require user=clear | !pg_hba.conf
     | postgres://?ssl=true&ssl_max_protocol_version=TLSv1.2 | postgres TLSv1.2
-    PGSSLMODE=require | sslrootcert=~/missing | postgres TLSv1.3
+    PGSSLMODE=require | sslrootcert=~/missing | !!missing\" does not exist
+    PGSSLMODE=verify-ca PGSSLROOTCERT=~/ca.crt | sslcrl=~/missing | !!none in sslcrl
     PGSSLMODE=require | sslrootcert=~/other.crt | !not from an authority
     | sslrootcert=~/other.crt | postgres clear
     PGSSLMODE=verify-ca | | !root.crt\" does not exist

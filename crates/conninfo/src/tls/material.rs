@@ -12,7 +12,8 @@ use super::certificate::Certificate;
 use super::chain::{Revocations, Trust};
 use crate::{Conninfo, Error, files};
 
-/// The file of a parameter, or the default one in `~/.postgresql`. To libpq, one that does not exist is no error.
+/// The file of a parameter, or the default one in `~/.postgresql`. To libpq, one that does not exist is no error. Here it is if
+/// it was named to check the server with: the connection would go on unchecked.
 fn optional(conninfo: &Conninfo, name: &str, default: &str) -> Result<Option<(PathBuf, Vec<u8>)>, Error> {
     let Some(path) = conninfo.path(name, &format!(".postgresql/{default}")) else { return Ok(None) };
     let is_named = conninfo.text(name).is_some();
@@ -22,6 +23,12 @@ fn optional(conninfo: &Conninfo, name: &str, default: &str) -> Result<Option<(Pa
     }
     let bytes = files::read(name, &path)?;
     if bytes.is_none() {
+        if is_named && name != "sslcert" {
+            return Err(Error::invalid(
+                "a file to check the server with",
+                format!("none in {name}: {}", missing(&path)),
+            ));
+        }
         conninfo.warn(format!("{name} is not used: {}", missing(&path)));
     }
     Ok(bytes.map(|bytes| (path, bytes)))
