@@ -595,7 +595,7 @@ fn a_short_measurement_counts_what_it_sent() {
         ["bench", "enqueue", "--unary", "--producers", "1", "--outstanding", "1500", "--duration", "1s", "-o", "json"];
     let report = server.rail(&many).ends(0).json();
     assert_eq!(report["errors"], 0, "{report}");
-    let metrics = server.metrics();
+    let metrics = server.get("/metrics");
     assert!(metrics.contains("grpc_method=\"Enqueue\",grpc_code=\"OK\""), "{metrics}");
     assert!(!metrics.contains("SESSION_WINDOW_FULL") && !metrics.contains("FAILED_PRECONDITION"), "{metrics}");
     server.rail(&["queue", "show", "rail-bench"]).ends(4);

@@ -64,9 +64,12 @@ impl Server {
         std::fs::read_to_string(self.dir.path().join("http")).expect("an address").trim().to_owned()
     }
 
-    pub(crate) fn metrics(&self) -> String {
+    /// The whole response to a GET of `path`.
+    pub(crate) fn get(&self, path: &str) -> String {
         let mut stream = std::net::TcpStream::connect(self.http()).expect("a connection");
-        stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n").expect("a request");
+        stream
+            .write_all(format!("GET {path} HTTP/1.0\r\nHost: {}\r\n\r\n", self.http()).as_bytes())
+            .expect("a request");
         std::io::read_to_string(stream).expect("a response")
     }
 

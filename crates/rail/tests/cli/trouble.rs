@@ -1,7 +1,5 @@
 //! Trouble shows in lists and checks before anyone knows the id of a saga.
 
-use std::process::Command;
-
 use serde_json::{Value, json};
 use ticketrail_poll::{DEADLINE, poll};
 
@@ -14,12 +12,6 @@ fn define(server: &Server, text: &str) {
     server.rail(&["saga", "apply", file.to_str().expect("a path")]).ends(0);
 }
 
-fn page(server: &Server, path: &str) -> String {
-    let url = format!("http://{}{path}", server.http());
-    let ran = Command::new("curl").args(["--silent", "--noproxy", "*", &url]).output().expect("curl");
-    String::from_utf8(ran.stdout).expect("UTF-8")
-}
-
 /// The names of the queues that the list flags.
 fn without_worker(server: &Server) -> Vec<String> {
     let queues = server.rail(&["queue", "ls", "-o", "json"]).ends(0).json();
@@ -29,7 +21,6 @@ fn without_worker(server: &Server) -> Vec<String> {
 
 /// One test for all views, because a queue is flagged only after 10 s.
 #[test]
-#[ignore = "needs curl"]
 fn a_queue_of_steps_without_a_worker_is_flagged_everywhere() {
     let server = Server::start(&["--console", "true"]);
     let trip = |queue: &str| {
@@ -77,9 +68,9 @@ fn a_queue_of_steps_without_a_worker_is_flagged_everywhere() {
     server.rail(&["check", "queue", "busy", "--no-worker", "critical"]).ends(0);
 
     for path in ["/", "/sagas", "/queue?name=pay", "/saga?definition=trip&id=t1"] {
-        poll(DEADLINE, || Ok(page(&server, path).contains("No worker is receiving").then_some(()))).expect(path);
+        poll(DEADLINE, || Ok(server.get(path).contains("No worker is receiving").then_some(()))).expect(path);
     }
-    assert!(page(&server, "/sagas").contains("no worker is receiving from pay"));
+    assert!(server.get("/sagas").contains("no worker is receiving from pay"));
 
     token(&server, "pay");
     assert_eq!(without_worker(&server), ["nightly"]);
