@@ -13,7 +13,7 @@ use clap::{ArgAction, ArgMatches, Args};
 use ticketrail_client::command_line::option;
 use ticketrail_client::{Admin, Client, ClientBuilder, Error, Fence, ListQueues, QueueInfo, RetryPolicy};
 use ticketrail_input::pem::{self, Content};
-use ticketrail_input::{Mistake, limits, read_file, secret_file_name, text};
+use ticketrail_input::{Mistake, NONE, limits, read_file, secret_file_name, text};
 
 use crate::{login, output, parse};
 
@@ -31,7 +31,7 @@ pub struct Connection {
         help_heading = "Connection"
     )]
     pub addresses: Vec<String>,
-    /// A file with the access token; or set TICKETRAIL_TOKEN to the token itself
+    /// A file with the access token, or none; or set TICKETRAIL_TOKEN to the token itself
     #[arg(
         long,
         env = "TICKETRAIL_TOKEN_FILE",
@@ -41,7 +41,7 @@ pub struct Connection {
         help_heading = "Connection"
     )]
     pub(crate) token_file: Option<PathBuf>,
-    /// The CA certificate for verifying servers, in PEM; without it, https:// uses the system's trust store
+    /// The CA certificate for verifying servers, in PEM; with none, https:// uses the system's trust store
     #[arg(
         long,
         env = "TICKETRAIL_TLS_CA",
@@ -51,7 +51,7 @@ pub struct Connection {
         help_heading = "Connection"
     )]
     pub(crate) tls_ca: Option<PathBuf>,
-    /// The client certificate for mutual TLS, in PEM
+    /// The client certificate for mutual TLS, in PEM, or none
     #[arg(
         long,
         env = "TICKETRAIL_TLS_CERT",
@@ -62,7 +62,7 @@ pub struct Connection {
         help_heading = "Connection"
     )]
     pub(crate) tls_cert: Option<PathBuf>,
-    /// Its private key, in PEM
+    /// Its private key, in PEM, or none
     #[arg(
         long,
         env = "TICKETRAIL_TLS_KEY",
@@ -147,23 +147,23 @@ pub(crate) fn fence(text: &str) -> Result<Fence, String> {
     fence.ok_or_else(|| format!("expected a singleton and an epoch, such as relay:7, but got {text:?}"))
 }
 
-/// Reads what the SDKs read. An empty variable is not set.
+/// Reads the words that the SDKs read.
 fn follow_hints(text: &str) -> Result<bool, String> {
     match text.to_ascii_lowercase().as_str() {
-        "" | "true" | "1" => Ok(true),
+        "true" | "1" => Ok(true),
         "false" | "0" => Ok(false),
         _ => Err(format!("expected true, false, 1 or 0, also in TICKETRAIL_FOLLOW_HINTS, but got {text:?}")),
     }
 }
 
-/// Takes an empty name, too.
+/// Leaves an empty name to the check of all flags, whose error names the variable.
 fn file() -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().map(PathBuf::from)
 }
 
-/// The file, if there is one: Compose files and scripts set variables that are empty.
+/// The file, unless it is `none`.
 fn given(file: &Option<PathBuf>) -> Option<&Path> {
-    file.as_deref().filter(|path| !path.as_os_str().is_empty())
+    file.as_deref().filter(|path| path.as_os_str() != NONE)
 }
 
 /// The contents of the files that the flags name. They are kept, because a pipe has nothing the second time.
@@ -198,6 +198,12 @@ pub fn read(
 
 fn token_in(file: &[u8]) -> Result<String, Mistake> {
     let token = text::decode(file)?.trim().to_owned();
+    if token.is_empty() {
+        return Err(Mistake::new(
+            0,
+            "expected a token, but the file is empty; to send no token, write none for the file",
+        ));
+    }
     if token.contains(char::is_whitespace) {
         let what = "expected one word, but it has several; keep the token alone, without its hash and the word `token`";
         return Err(Mistake::new(0, what));
@@ -226,10 +232,20 @@ fn read_key(path: &Path) -> Result<String, Error> {
     read_pem(path, "a private key in PEM (--tls-key)", Content::PrivateKey)
 }
 
-/// The file from which `first` was read, if it can be read again.
-fn replaceable<'a>(first: &str, file: &'a Option<PathBuf>) -> Option<&'a Path> {
+/// The value of a variable that has no flag, unless it is unset or `none`. An empty one is refused.
+pub(crate) fn variable(name: &str) -> Result<Option<String>, Error> {
+    match std::env::var_os(name).map(|value| value.to_string_lossy().into_owned()) {
+        Some(value) if value.trim().is_empty() => {
+            Err(Error::Config { expected: "a value, or none to turn it off", got: format!("an empty {name}") })
+        }
+        value => Ok(value.filter(|value| value != NONE)),
+    }
+}
+
+/// The file, if it can be read again.
+fn replaceable(file: &Option<PathBuf>) -> Option<&Path> {
     // A name below /dev, such as /dev/stdin, may share its position with the first read.
-    given(file).filter(|path| path.is_file() && !path.starts_with("/dev") && !first.is_empty())
+    given(file).filter(|path| path.is_file() && !path.starts_with("/dev"))
 }
 
 /// The source of a credential: its file if that is a regular one, which may be replaced while `rail` runs, and otherwise `first`.
@@ -238,9 +254,8 @@ fn renewed(
     file: &Option<PathBuf>,
     read: fn(&Path) -> Result<String, Error>,
 ) -> impl Fn() -> std::io::Result<String> + Send + Sync + use<> {
-    let file = replaceable(&first, file).map(Path::to_owned);
+    let file = replaceable(file).map(Path::to_owned);
     move || match file.as_deref().map(read) {
-        Some(Ok(content)) if content.is_empty() => Err(std::io::Error::other("the file is empty")),
         Some(content) => content.map_err(std::io::Error::other),
         None => Ok(first.clone()),
     }
@@ -308,7 +323,7 @@ impl Connection {
             return Ok(builder.token_from_provider(signed_in));
         }
         Ok(match self.credentials()?.token {
-            Some(token) => match replaceable(&token, &self.token_file) {
+            Some(token) => match replaceable(&self.token_file) {
                 Some(path) => builder.token_file_read_by(path.to_owned(), renewed(token, &self.token_file, read_token)),
                 None => builder.token(token),
             },
@@ -318,7 +333,7 @@ impl Connection {
 
     /// Whether a flag or a variable says who the caller is.
     pub fn has_own_credentials(&self) -> bool {
-        self.credentials().is_ok_and(|own| own.identity.is_some() || own.token.is_some_and(|token| !token.is_empty()))
+        self.credentials().is_ok_and(|own| own.identity.is_some() || own.token.is_some())
     }
 
     fn credentials(&self) -> Result<Credentials, Error> {
@@ -343,9 +358,12 @@ impl Connection {
 
     fn read(&self) -> Result<Credentials, Error> {
         let identity = |(certificate, key)| Ok::<_, Error>((read_certificate(certificate)?, read_key(key)?));
-        let token = given(&self.token_file).map(read_token).transpose()?;
+        let token = match given(&self.token_file) {
+            Some(path) => Some(read_token(path)?),
+            None => variable("TICKETRAIL_TOKEN")?,
+        };
         Ok(Credentials {
-            token: token.or_else(|| std::env::var("TICKETRAIL_TOKEN").ok()),
+            token,
             authority: given(&self.tls_ca).map(read_authority).transpose()?,
             identity: given(&self.tls_cert).zip(given(&self.tls_key)).map(identity).transpose()?,
         })

@@ -430,7 +430,7 @@ fn unavailable(reason: Option<&Reason>, last: &str) -> &'static str {
 
 /// What to do if a cluster with single sign-on does not know the caller. A given token is used in place of a sign-in.
 fn sign_in() -> String {
-    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| value != ticketrail_input::NONE);
     let flag = Some("--token-file").filter(|flag| connection().contains(flag));
     match flag.or_else(|| ["TICKETRAIL_TOKEN_FILE", "TICKETRAIL_TOKEN"].into_iter().find(is_set)) {
         Some(source) => format!("give a valid token, or leave out {source} and sign in with `rail login`"),

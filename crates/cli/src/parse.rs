@@ -1,9 +1,12 @@
 //! Parses values on the command line: durations, times, sizes, pairs, lease tokens.
 
+use std::convert::Infallible;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
-pub use ticketrail_input::{duration, size, time, zoned_time};
+use ticketrail_input::{FILL_OR_OMIT, NONE};
+pub use ticketrail_input::{delay, duration, size, time, zoned_time};
 
 /// Parses the reason that an operator gives: the timeline shows it.
 pub fn reason(text: &str) -> Result<String, String> {
@@ -13,9 +16,15 @@ pub fn reason(text: &str) -> Result<String, String> {
     }
 }
 
+/// Parses a text that can be turned off. `none` becomes the empty text, which is how the API says so.
+pub fn text_or_none(text: &str) -> Result<String, Infallible> {
+    Ok(if text == NONE { String::new() } else { text.to_owned() })
+}
+
 /// Parses `key=value`.
 pub fn pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
+        Some((key, "")) if !key.is_empty() => Err(format!("the value of {key:?} is empty; {FILL_OR_OMIT}")),
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         Some(_) | None => Err(format!("expected key=value, but got {text:?}")),
     }
@@ -46,7 +55,7 @@ mod tests {
     #[test]
     fn pairs() {
         assert_eq!(pair("a=b=c"), Ok(("a".to_owned(), "b=c".to_owned())));
-        assert_eq!(pair("a="), Ok(("a".to_owned(), String::new())));
+        assert!(pair("a=").is_err_and(|error| error.contains("is empty")));
         assert!(pair("=b").is_err() && pair("ab").is_err());
     }
 

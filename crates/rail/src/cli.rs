@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use clap::error::{ContextKind, ContextValue};
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Args, Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 
@@ -126,12 +126,19 @@ pub(crate) fn command() -> Command {
     command
 }
 
+/// How clap ends its own errors.
+const MORE: &str = "For more information, try '--help'.";
+
 /// Parses the command line and runs the command.
 pub(crate) fn run() -> Result<Exit, Failure> {
     let mut command = command();
     let matches = command
         .try_get_matches_from_mut(std::env::args_os())
         .map_err(outbox::without_password)
+        .and_then(|matches| match crate::empty::check_arguments(&command, &matches) {
+            Ok(()) => Ok(matches),
+            Err(what) => Err(clap::Error::raw(ErrorKind::InvalidValue, format!("{what}\n\n{MORE}\n"))),
+        })
         .unwrap_or_else(|error| {
             let error = with_plain_values(error);
             // Monitoring systems read the usual exit code for a usage error as critical.
@@ -150,7 +157,6 @@ pub(crate) fn run() -> Result<Exit, Failure> {
         });
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     ticketrail_client::command_line::repeat_connection(&crate::connect::typed_flags(&matches));
-    crate::empty::in_flags(&command, &matches).iter().for_each(crate::output::say);
     drop(command);
     dispatch(cli)
 }

@@ -36,7 +36,7 @@ type Read<T> = Result<T, Mistake>;
 impl SagaFile {
     /// Reads a file.
     pub(crate) fn parse(text: &str) -> Read<Self> {
-        let root = yaml::parse(text)?;
+        let root = empty::resolve(yaml::parse(text)?)?;
         Part(&root).of_keys("a definition", &KEYS)?;
         let name = Part(&root).text("saga")?.ok_or_else(|| Part(&root).lacks("saga", "order"))?;
         Self::read(name, root)
@@ -84,15 +84,6 @@ impl SagaFile {
     pub(crate) fn rounded(&self) -> Vec<Mistake> {
         self.root.as_ref().map(precision::notes).unwrap_or_default()
     }
-
-    /// A warning for each name that is empty, which means the same as none.
-    pub(crate) fn empty_names(&self) -> Vec<Mistake> {
-        self.empty_values().iter().filter(|value| !value.is_common).map(empty::Empty::warning).collect()
-    }
-
-    pub(crate) fn empty_values(&self) -> Vec<empty::Empty> {
-        self.root.iter().flat_map(empty::in_file).collect()
-    }
 }
 
 /// A value of the file.
@@ -136,19 +127,6 @@ impl<'a> Part<'a> {
         self.find(key).map(text).transpose()
     }
 
-    /// A text that must not be empty. The server takes an empty one for none, so a template that lacked a value would make a step
-    /// run always, or not wait.
-    fn filled(self, key: &str) -> Read<Option<String>> {
-        // A space is a valid type of an event.
-        let is_type = ["start", "cancel", "done_on", "fail_on"].contains(&key);
-        match (self.find(key), self.text(key)?) {
-            (Some(part), Some(text)) if text.is_empty() || !is_type && text.trim().is_empty() => {
-                Err(part.wrong(format!("expected a value for {key}, but it is empty; to have none, remove `{key}:`")))
-            }
-            (_, text) => Ok(text),
-        }
-    }
-
     /// Its list `steps`. `None`: it has none.
     fn steps(self) -> Read<Option<&'a [Node]>> {
         let Some(part) = self.find("steps") else { return Ok(None) };
@@ -167,10 +145,8 @@ impl<'a> Part<'a> {
     fn time(self, key: &str) -> Read<Option<Duration>> {
         let Some(part) = self.find(key) else { return Ok(None) };
         let text = part.0.as_text().ok_or_else(|| part.not(&format!("a duration such as 15m for {key}")))?;
-        parse::duration(text)
-            .map(precision::whole_millis)
-            .map(Some)
-            .map_err(|wrong| part.wrong(format!("{key}: {wrong}")))
+        let read = if key == "wait" { parse::delay(text) } else { parse::duration(text) };
+        read.map(precision::whole_millis).map(Some).map_err(|wrong| part.wrong(format!("{key}: {wrong}")))
     }
 
     fn count(self, key: &str) -> Read<Option<u32>> {
@@ -227,9 +203,9 @@ fn definition(name: String, root: Part<'_>) -> Read<Definition> {
     }
     if let Some(node) = root.find("events") {
         node.of_keys("events", &["queue", "start", "cancel"])?;
-        let events = Events::new(node.filled("queue")?.ok_or_else(|| node.lacks("queue", "order.events"))?);
-        let events = with(events, node.filled("start")?, Events::start);
-        definition = definition.events(with(events, node.filled("cancel")?, Events::cancel));
+        let events = Events::new(node.text("queue")?.ok_or_else(|| node.lacks("queue", "order.events"))?);
+        let events = with(events, node.text("start")?, Events::start);
+        definition = definition.events(with(events, node.text("cancel")?, Events::cancel));
     }
     if let Some(cancelled) = root.find("cancelled") {
         cancelled.of_keys("cancelled", &["status", "publish"])?;
@@ -273,20 +249,12 @@ fn outer_step(node: Part<'_>) -> Read<Step> {
 fn bare_step(node: Part<'_>) -> Read<Step> {
     let name =
         node.text("name")?.ok_or_else(|| node.wrong("expected a step with a name, but it has none; add `name:`"))?;
-    let queue = node.text("queue")?;
-    // The server takes a step without a queue for one that is done at once.
-    if queue.as_deref() == Some("") {
-        let what = format!(
-            "expected the name of a queue for step {name}, but it is empty; a step without work has no `queue:`"
-        );
-        return Err(node.find("queue").unwrap_or(node).wrong(what));
-    }
     let kinds = [
-        queue.map(|queue| Step::queue(&name, queue)),
+        node.text("queue")?.map(|queue| Step::queue(&name, queue)),
         node.flag("signal")?.then(|| Step::signal(&name)),
         node.time("wait")?.map(|time| Step::pause(&name, time)),
-        node.filled("wait_until")?.map(|path| Step::pause_until(&name, path)),
-        node.filled("each")?.map(|path| Step::each(&name, path)),
+        node.text("wait_until")?.map(|path| Step::pause_until(&name, path)),
+        node.text("each")?.map(|path| Step::each(&name, path)),
     ];
     let mut kinds = kinds.into_iter().flatten();
     match (kinds.next(), kinds.next()) {
@@ -301,12 +269,12 @@ fn bare_step(node: Part<'_>) -> Read<Step> {
 /// A step without its inner steps.
 fn step(node: Part<'_>) -> Read<Step> {
     node.of_keys("a step", &STEP_KEYS)?;
-    let step = with(bare_step(node)?, node.filled("when")?, Step::when);
-    let step = with(step, node.filled("done_on")?, Step::done_on);
-    let step = with(step, node.filled("fail_on")?, Step::fail_on);
+    let step = with(bare_step(node)?, node.text("when")?, Step::when);
+    let step = with(step, node.text("done_on")?, Step::done_on);
+    let step = with(step, node.text("fail_on")?, Step::fail_on);
     let step = with(step, node.texts("after", "steps such as [pay]")?, Step::after);
     let step = with(step, node.text("undo")?, Step::undo);
-    let step = with(step, node.filled("key")?, Step::key);
+    let step = with(step, node.text("key")?, Step::key);
     let step = with(step, node.text("status")?, Step::status);
     let step = with(step, node.text("publish")?, Step::publish);
     let step = with(step, node.time("window")?, Step::window);
@@ -369,14 +337,12 @@ search:
     }
 
     #[test]
-    fn names_stay_as_they_are_written_and_empty_ones_are_told() {
+    fn names_stay_as_they_are_written_and_none_is_no_name() {
         let text =
-            "saga: no\ndeadline: 5m\nsteps:\n  - { name: 010, queue: 1.10, status: 007,\n      undo: '' }\n---\n";
+            "saga: no\ndeadline: 5m\nsteps:\n  - { name: 010, queue: 1.10, status: 007,\n      undo: none }\n---\n";
         let read = SagaFile::parse(text).expect("a definition");
         let expected = Definition::new("no").deadline(Duration::from_secs(300));
         assert_eq!(read.definition, expected.step(Step::queue("010", "1.10").status("007")));
-        let warning = "warning: undo is empty, so this step is never undone; is a variable unset?";
-        assert_eq!(read.empty_names(), [Mistake::new(5, warning)]);
     }
 
     #[test]
@@ -402,8 +368,8 @@ search:
         for (from, to, line, says) in [
             ("deadline: 15m", "deadline: 15", 2, "each number needs a unit"),
             ("deadline: 15m", "deadline: 15M", 2, "minutes or months"),
-            ("queue: fraud.check", "queue: ''", 6, "but it is empty"),
-            ("queue: fraud.check", "queue:", 6, "expected a text for queue, but got nothing"),
+            ("queue: fraud.check", "queue: ''", 6, "steps.queue: the value is empty"),
+            ("queue: fraud.check", "queue:", 6, "steps.queue: the value is empty"),
             ("deadline: 15m\n", "", 1, "add `deadline: 15m`"),
             ("    queue: fraud.check", "    que: fraud.check", 6, "did you mean queue?"),
             ("signal: true", "signal: perhaps", 9, "expected true or false"),
@@ -411,8 +377,10 @@ search:
             ("after: []", "after: reserve", 7, "as a list of steps"),
             ("max_attempts: 3", "max_attempts: many", 8, "expected a whole number"),
             ("backoff_cap: 1m", "backoff_cap: 1", 8, "each number needs a unit"),
-            ("signal: true", "signal: true, when: ''", 9, "expected a value for when, but it is empty"),
-            ("queue: notify", "queue: notify, key: ''", 12, "expected a value for key, but it is empty"),
+            ("signal: true", "signal: true, when: ''", 9, "steps.when: the value is empty"),
+            ("queue: notify", "queue: notify, key: ''", 12, "steps.key: the value is empty"),
+            ("undo: stock.release", "undo: ''", 4, "write none to turn it off"),
+            ("wait: 10s", "wait: 1month", 11, "write it in days"),
             ("wait: 10s", "wait: 10s, wait_until: input.at", 11, "make two steps"),
             ("wait: 10s", "each: input.lines", 11, "add `steps:"),
             ("wait: 10s", "steps: [{name: a, queue: a}]", 11, "add `each:"),

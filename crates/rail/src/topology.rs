@@ -30,13 +30,12 @@ pub(crate) use self::schedules::ScheduleTable;
 use self::schedules::Schedules;
 use self::topics::Topics;
 use self::workflows::Workflows;
-use crate::empty::{self, Empty};
 use crate::saga_file::SagaFile;
 use crate::settings::rule::{RuleTable, Rules};
 use crate::settings::table::{QueueTable, Table};
 use crate::settings::{self, SETTINGS, precision};
 use crate::view::queue::dead_letter_queue;
-use crate::yaml;
+use crate::{empty, yaml};
 
 /// The format of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,9 +70,6 @@ pub(crate) struct File {
     /// A note on each value that is rounded.
     #[serde(skip)]
     pub(crate) rounded: Vec<Mistake>,
-    /// Its empty values that matter.
-    #[serde(skip)]
-    pub(crate) empty: Vec<Empty>,
     /// Whether it is the definition of one saga, and so says nothing of what else should exist.
     #[serde(skip)]
     pub(crate) is_one_saga: bool,
@@ -142,14 +138,13 @@ impl File {
             return Ok(Self {
                 sagas: Some(Sagas(BTreeMap::from([(name, saga)]))),
                 rounded,
-                empty: empty::in_file(&root),
                 is_one_saga: true,
                 ..Self::default()
             });
         }
+        let root = empty::resolve(root)?;
         let mut file: Self = root.read()?;
         file.rounded = precision::notes(&root);
-        file.empty = empty::in_file(&root);
         file.sagas = Sagas::read(&root)?;
         for (name, table) in &mut file.namespaces {
             if let Some(entry) = root.entry("namespaces").and_then(|all| all.node.entry(name)) {
@@ -191,8 +186,7 @@ pub(crate) struct Topology {
 impl Topology {
     /// Adds the content of a file. Queues without a namespace belong to `own`.
     pub(crate) fn add(&mut self, file: File, own: &str) -> Result<(), String> {
-        let File { queues, dependencies, topics, sagas, schedules, namespaces, rounded: _, empty: _, is_one_saga: _ } =
-            file;
+        let File { queues, dependencies, topics, sagas, schedules, namespaces, rounded: _, is_one_saga: _ } = file;
         self.add_queues(own, queues)?;
         self.add_dependencies(own, dependencies)?;
         self.add_topics(own, topics)?;
@@ -337,30 +331,6 @@ pub(crate) struct There {
     pub(crate) schedules: Vec<ScheduleInfo>,
     /// Queues of older versions that may have unfinished sagas. They are read only for a prune.
     pub(crate) used: BTreeSet<String>,
-}
-
-impl There {
-    /// Whether a value is stored in the place of `value`. `own`: the namespace of the command line.
-    pub(crate) fn has_value_at(&self, value: &Empty, own: &str) -> bool {
-        let (namespace, path) = value.place();
-        if namespace.unwrap_or(own) != self.namespace.name {
-            return false;
-        }
-        match &path[..] {
-            ["queues", queue, "keys", key, inner @ ..] => {
-                empty::is_set(self.rules.get(*queue).and_then(|rules| rules.get(*key)), inner)
-            }
-            ["queues", name, inner @ ..] => {
-                self.queues.iter().any(|queue| queue.name == *name && empty::is_set(keys::table(queue, self).0, inner))
-            }
-            ["schedules", name, inner @ ..] => {
-                self.schedules.iter().any(|info| info.name == *name && empty::is_set(ScheduleTable::of(info), inner))
-            }
-            ["sagas", name, ..] => self.sagas.iter().any(|saga| saga.name() == *name && value.is_set_in(saga)),
-            ["defaults", inner @ ..] => empty::is_set(Table::of_defaults(&self.namespace.defaults), inner),
-            _ => false,
-        }
-    }
 }
 
 /// One change.

@@ -44,7 +44,7 @@ fn has_renewed_jwt(connection: &Connection) -> bool {
         return login::token_source(&connection.addresses).is_some();
     }
     let token = connection.credentials().ok().and_then(|credentials| credentials.token);
-    token.is_some_and(|token| is_jwt(token.trim().as_bytes()) && replaceable(&token, &connection.token_file).is_some())
+    token.is_some_and(|token| is_jwt(token.trim().as_bytes()) && replaceable(&connection.token_file).is_some())
 }
 
 fn lacks_key(error: &Error) -> bool {

@@ -30,7 +30,7 @@ pub(super) struct Reschedule {
 #[group(required = true, multiple = false)]
 struct Time {
     /// Ready after this delay
-    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    #[arg(long, value_parser = parse::delay, value_name = "DURATION")]
     delay: Option<Duration>,
     /// Ready at this time
     #[arg(long, value_parser = parse::time, value_name = "TIME")]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ticketrail_client::{MessageRetry, NewMessage};
-use ticketrail_input::Json;
+use ticketrail_input::{FILL_OR_NONE, FILL_OR_OMIT, Json, NONE};
 
 use crate::parse;
 
@@ -32,6 +32,10 @@ const FIELDS: &[&str] = &[
     "retry",
     "dead_letter_queue",
 ];
+/// The fields whose empty value turns nothing off.
+const MAY_BE_EMPTY: &[&str] = &["body", "body_base64", "content_type", "correlation_id"];
+/// The fields that `none` turns off.
+const MAY_BE_NONE: &[&str] = &["reply_to", "group", "dedup_id"];
 /// The fields of `retry`.
 const RETRY_FIELDS: &[&str] = &["max_attempts", "backoff_base", "backoff_base_ms", "backoff_cap", "backoff_cap_ms"];
 /// The fields that are printed beside those of the producer. Files that earlier releases have printed also have `due_at`, `line`
@@ -74,7 +78,14 @@ pub(super) fn parse(line: &[u8], queue: &str) -> Result<NewMessage, String> {
     if !json.is_object() {
         return Err(format!(r#"expected an object such as {{"body":"…"}}, but the line is {}"#, json.kind()));
     }
-    let fields = Fields::of(json.members()?, "", &[FIELDS, PRINTED_FIELDS])?;
+    let mut fields = Fields::of(json.members()?, "", &[FIELDS, PRINTED_FIELDS])?;
+    // A line that `rail` has printed has every field, also those that are not set, and is copied as it is.
+    if fields.get("enqueued_at").is_none() {
+        refuse_empty(&fields)?;
+        let is_off =
+            |name: &str, json: Json<'_>| MAY_BE_NONE.contains(&name) && json.text().is_ok_and(|text| text == NONE);
+        fields.members.retain(|(name, json)| !is_off(name, *json));
+    }
     let mut message =
         with_times(content(&fields)?, &fields)?.group(fields.text("group")?).dedup(fields.text("dedup_id")?);
     if let Some(priority) = fields.read("priority", |json| json.whole_number(9))? {
@@ -92,6 +103,26 @@ pub(super) fn parse(line: &[u8], queue: &str) -> Result<NewMessage, String> {
     let dead_letter_queue = fields.text("dead_letter_queue")?;
     let is_there = dead_letter_queue == queue && fields.get("dead_letter").is_some();
     Ok(if is_there { message } else { message.dead_letter_queue(dead_letter_queue) })
+}
+
+/// Refuses an empty string or a null, which an unset variable in a script may have left.
+fn refuse_empty(fields: &Fields<'_>) -> Result<(), String> {
+    let is_empty = |json: Json<'_>| json.is_null() || json.as_written() == "\"\"";
+    for (name, json) in &fields.members {
+        let name = name.as_str();
+        if !FIELDS.contains(&name) || MAY_BE_EMPTY.contains(&name) {
+            continue;
+        }
+        if is_empty(*json) {
+            let remedy = if MAY_BE_NONE.contains(&name) { FILL_OR_NONE } else { FILL_OR_OMIT };
+            return Err(format!("{name}: the value is empty; {remedy}"));
+        }
+        let members = json.members().unwrap_or_default();
+        if let Some((key, _)) = members.iter().find(|(_, json)| is_empty(*json)) {
+            return Err(format!("{name} {}: the value is empty; {FILL_OR_OMIT}", quoted(key)));
+        }
+    }
+    Ok(())
 }
 
 /// A message with the body and all that describes it.
@@ -197,7 +228,8 @@ impl<'a> Fields<'a> {
     /// A duration under `name`, such as `"90s"`, or in milliseconds under `name_ms`.
     fn duration(&self, name: &str) -> Result<Option<Duration>, String> {
         let millis = self.read(&format!("{name}_ms"), |json| json.whole_number(u64::MAX))?;
-        match (millis, self.read(name, |json| parse::duration(&json.text()?))?) {
+        let read: fn(&str) -> Result<Duration, String> = if name == "delay" { parse::delay } else { parse::duration };
+        match (millis, self.read(name, |json| read(&json.text()?))?) {
             (Some(_), Some(_)) => Err(format!("expected {0}{name}_ms or {0}{name}, but got both", self.path)),
             (millis, duration) => Ok(millis.map(Duration::from_millis).or(duration)),
         }
@@ -313,14 +345,38 @@ mod tests {
             (r#"{"body":{},"content_type":"x"}"#, NewMessage::new("{}").content_type("x")),
             (r#"{"body":123456789012345678901234567890}"#, NewMessage::new("123456789012345678901234567890")),
             (r#"{"body":"\u00e9\n"}"#, NewMessage::new("é\n")),
-            (r#"{"body":"x","group":null,"tags":null,"retry":null,"priority":null,"body_base64":null}"#, x()),
+            (r#"{"body":"x","body_base64":null,"correlation_id":"","tags":{},"retry":{}}"#, x()),
+            (r#"{"body":""}"#, NewMessage::new("")),
             (r#"{"body":"x","group":1.10,"dedup_id":90071992547409931}"#, x().group("1.10").dedup("90071992547409931")),
-            (r#"{"body":"x","tags":{"a":7,"b":true,"c":null}}"#, x().tag("a", "7").tag("b", "true")),
+            (r#"{"body":"x","tags":{"a":7,"b":true}}"#, x().tag("a", "7").tag("b", "true")),
             (r#"{"body":"x","priority":"9","ttl_ms":5000.0}"#, x().priority(9).ttl(Duration::from_secs(5))),
             (r#"{"body":"x","delay":"90s","held_by":{}}"#, x().delay(Duration::from_secs(90))),
         ] {
             assert_eq!(read(line), Ok(expected), "{line}");
         }
+    }
+
+    #[test]
+    fn only_a_printed_line_may_have_empty_fields() {
+        for field in [
+            r#""dedup_id":"""#,
+            r#""group":null"#,
+            r#""available_at":null"#,
+            r#""headers":null"#,
+            r#""headers":{"seller":""}"#,
+            r#""retry":{"max_attempts":null}"#,
+        ] {
+            let error = read(&format!(r#"{{"body":"x",{field}}}"#)).expect_err(field);
+            assert!(error.contains("the value is empty"), "{field}: {error}");
+            read(&format!(r#"{{"body":"x","enqueued_at":"2030-01-01T00:00:00Z",{field}}}"#)).expect(field);
+        }
+    }
+
+    #[test]
+    fn none_turns_a_field_off_unless_the_line_was_printed() {
+        assert_eq!(read(r#"{"body":"x","group":"none","dedup_id":"none"}"#), Ok(NewMessage::new("x")));
+        let printed = r#"{"body":"x","group":"none","enqueued_at":"2030-01-01T00:00:00Z"}"#;
+        assert_eq!(read(printed), Ok(NewMessage::new("x").group("none")));
     }
 
     #[test]
@@ -350,6 +406,7 @@ mod tests {
             (r#"{"body":"x","tags":{"a":{}}}"#, r#"tags "a": expected text, but it is an object"#),
             (r#"{"body":"x","priority":300}"#, "priority: expected a whole number from 0 to 9, but it is 300"),
             (r#"{"body":"x","delay_ms":-1.5}"#, "delay_ms: expected a whole number"),
+            (r#"{"body":"x","delay":"1month"}"#, "write it in days"),
             (r#"{"body":"x","retry":[1]}"#, "retry: expected an object"),
         ] {
             let error = read(line).expect_err(line);

@@ -33,7 +33,7 @@ pub(super) struct Send {
     #[arg(long, conflicts_with_all = ["body", "lines"])]
     jsonl: bool,
     /// The message becomes ready after this delay
-    #[arg(long, value_parser = parse::duration, value_name = "DURATION", conflicts_with = "at")]
+    #[arg(long, value_parser = parse::delay, value_name = "DURATION", conflicts_with = "at")]
     delay: Option<Duration>,
     /// The message becomes ready at this time
     #[arg(long, value_parser = parse::time, value_name = "TIME")]
@@ -53,17 +53,17 @@ pub(super) struct Send {
     /// Links a reply to its request
     #[arg(long, value_name = "ID")]
     correlation_id: Option<String>,
-    /// The queue for replies
-    #[arg(long, value_name = "QUEUE")]
+    /// The queue for replies, or none
+    #[arg(long, value_parser = parse::text_or_none, value_name = "QUEUE")]
     reply_to: Option<String>,
-    /// The group; the messages of a group are delivered one at a time, in order
-    #[arg(long, value_name = "GROUP")]
+    /// The group, or none; the messages of a group are delivered one at a time, in order
+    #[arg(long, value_parser = parse::text_or_none, value_name = "GROUP")]
     group: Option<String>,
     /// The priority, 0 to 9; 9 is the highest [default: 4]
     #[arg(long, value_parser = clap::value_parser!(u8).range(0..=9), value_name = "N")]
     priority: Option<u8>,
-    /// An idempotency key for the message, such as an order number; while the queue remembers it, the message is not added twice
-    #[arg(long, conflicts_with_all = ["lines", "jsonl"], value_name = "ID")]
+    /// An idempotency key for the message, such as an order number, or none; while the queue remembers it, the message is not added twice
+    #[arg(long, value_parser = parse::text_or_none, conflicts_with_all = ["lines", "jsonl"], value_name = "ID")]
     dedup: Option<String>,
     /// The message expires this long after it first becomes ready [default: the queue's]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]

@@ -94,7 +94,7 @@ pub(super) struct Nack {
     #[arg(long, default_value = "", value_name = "TEXT")]
     text: String,
     /// How long until the next attempt [default: the queue's backoff]
-    #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
+    #[arg(long, value_parser = parse::delay, value_name = "DURATION")]
     delay: Option<Duration>,
 }
 

@@ -145,8 +145,8 @@ fn headers(args: &EndpointArgs, login: Option<String>) -> Result<HeaderMap, Fail
     let authorization = |value: &str| format!("Authorization: {value}");
     let mut lines: Vec<(String, String)> = Vec::new();
     lines.extend(login.map(|login| ("--url".to_owned(), authorization(&login))));
-    if let Some(value) = std::env::var_os(AUTHORIZATION).filter(|value| !value.is_empty()) {
-        lines.push((AUTHORIZATION.to_owned(), authorization(&value.to_string_lossy())));
+    if let Some(value) = connect::variable(AUTHORIZATION)? {
+        lines.push((AUTHORIZATION.to_owned(), authorization(&value)));
     }
     if let Some(path) = &args.url_header_file {
         let text = connect::read(path, "a file with headers (--url-header-file)", limits::SECRET, text::decode)?;

@@ -209,13 +209,11 @@ fn print(changes: &[Change], format: Format) -> Result<(), Failure> {
 
 /// The wanted and the current state of the files' namespaces, and the changes to make.
 async fn plan(client: &Client, files: &Files) -> Result<(Topology, Vec<There>, Vec<Change>), Failure> {
-    let mut empty = Vec::new();
     let mut wanted = Topology::default();
     for file in &files.files {
         let next = "the keys and values are described in https://github.com/ticketrail/ticketrail/blob/main/docs/how-to/queues-from-a-file.md";
         let wrong = |mistake: Mistake| Failure::usage(mistake.in_file(input::name(file)), next);
-        let mut read = parse(file, &input::text(file)?).map_err(wrong)?;
-        empty.extend(read.empty.drain(..).map(|value| (input::name(file), value)));
+        let read = parse(file, &input::text(file)?).map_err(wrong)?;
         if read.is_one_saga && files.prune {
             let what =
                 format!("expected a file with everything to keep for --prune, but {} has one saga", input::name(file));
@@ -233,7 +231,8 @@ async fn plan(client: &Client, files: &Files) -> Result<(Topology, Vec<There>, V
     }
     let (given, named) = (client.namespace(), wanted.namespaces().map(ToString::to_string).collect::<Vec<_>>());
     if given != "default" && !named.is_empty() && !named.iter().any(|name| name == given) {
-        output::say(format!("the namespace {given} is not used: the file names its own ({})", named.join(", ")));
+        let what = format!("the file would change namespace {}, and not {given}", named.join(", "));
+        return Err(Failure::usage(what, "change the name in the file, or give its own with --namespace"));
     }
     let mut found = Vec::new();
     for namespace in wanted.namespaces() {
@@ -255,21 +254,9 @@ async fn plan(client: &Client, files: &Files) -> Result<(Topology, Vec<There>, V
              in the file"
         ));
     }
-    let mut warnings = Vec::new();
-    for (file, value) in &empty {
-        if found.iter().any(|there| there.has_value_at(value, client.namespace())) {
-            value.check_replacing(file)?;
-        } else if value.is_common {
-            continue;
-        }
-        warnings.push(value.warning().in_file(file));
-    }
     let changes = draining::keep_subscriptions(client, wanted.changes(&found, files.prune)).await?;
     for there in &found {
         refuse_hidden(&client.in_namespace(&there.namespace.name), &changes).await?;
-    }
-    if !changes.is_empty() {
-        warnings.into_iter().for_each(output::say);
     }
     Ok((wanted, found, changes))
 }
@@ -313,22 +300,24 @@ async fn refuse_hidden(client: &Client, changes: &[Change]) -> Result<(), Error>
     Ok(())
 }
 
-/// Parses a file as TOML or YAML, whichever it is: `rail export > shop.yaml` writes TOML. If it is neither, its name says which
-/// mistake is shown.
+/// Parses a file as TOML or YAML, whichever it is: `rail export > shop.yaml` writes TOML. If it is neither, its name or else its first
+/// line says which mistake is shown.
 fn parse(path: &Path, text: &str) -> Result<File, Mistake> {
     let extension = path.extension().map(|extension| extension.to_string_lossy().to_lowercase());
-    let either =
-        |named, other| File::parse(text, named).or_else(|mistake| File::parse(text, other).map_err(|_| mistake));
-    match extension.as_deref() {
-        Some("toml") => either(Syntax::Toml, Syntax::Yaml),
-        Some("yaml" | "yml" | "json") => either(Syntax::Yaml, Syntax::Toml),
-        // The mistake is that of the syntax which the first line has.
-        Some(_) | None => File::parse(text, Syntax::Toml).or_else(|toml| {
+    let is_toml = match extension.as_deref() {
+        Some("toml") => true,
+        Some("yaml" | "yml" | "json") => false,
+        Some(_) | None => {
             let first =
                 text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#')).unwrap_or_default();
-            let is_toml = first.starts_with('[') || first.split(':').next().is_some_and(|key| key.contains('='));
-            File::parse(text, Syntax::Yaml).map_err(|yaml| if is_toml { toml } else { yaml })
-        }),
+            first.starts_with('[') || first.split(':').next().is_some_and(|key| key.contains('='))
+        }
+    };
+    let (likely, other) = if is_toml { (Syntax::Toml, Syntax::Yaml) } else { (Syntax::Yaml, Syntax::Toml) };
+    match File::parse(text, likely) {
+        // A file with too many values has no line to blame, and is not worth a second parse.
+        Err(mistake) if mistake.line > 0 => File::parse(text, other).map_err(|_| mistake),
+        read => read,
     }
 }
 

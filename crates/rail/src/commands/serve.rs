@@ -136,6 +136,7 @@ pub(crate) fn describe(command: Command) -> Command {
     let defaults = serde_json::to_value(Config::defaults()).unwrap_or_default();
     Config::KEYS.iter().fold(command, |command, key: &Key| {
         let default = match defaults.get(key.name) {
+            Some(serde_json::Value::String(text)) if text.is_empty() => ticketrail_input::NONE.to_owned(),
             Some(serde_json::Value::String(text)) => text.clone(),
             Some(value) => value.to_string(),
             None => String::new(),
@@ -147,8 +148,7 @@ pub(crate) fn describe(command: Command) -> Command {
 }
 
 pub(crate) fn run(args: ServeArgs) -> Result<Exit, Failure> {
-    let loaded = Config::load_with_warnings(args.config.as_deref(), std::env::vars_os(), args.flags.into());
-    let (config, warnings) = loaded.map_err(|error| {
+    let config = Config::load(args.config.as_deref(), args.flags.into()).map_err(|error| {
         Failure::usage(error.to_string(), "see `rail serve --help`, or `rail serve --print-config`")
     })?;
     if args.print_config {
@@ -157,7 +157,6 @@ pub(crate) fn run(args: ServeArgs) -> Result<Exit, Failure> {
         return Ok(Exit::Ok);
     }
     ticketrail_server::init(&config)?;
-    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     serve(ticketrail_server::run(config, shutdown(args.stop_with_stdin)))
 }
 

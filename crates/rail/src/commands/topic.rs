@@ -102,11 +102,11 @@ struct Publish {
     /// The body's media type, such as application/json
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
-    /// Your own id for the event; while the topic remembers it, the event is not published twice
-    #[arg(long, value_name = "ID")]
+    /// Your own id for the event, or none; while the topic remembers it, the event is not published twice
+    #[arg(long, value_parser = parse::text_or_none, value_name = "ID")]
     event_id: Option<String>,
-    /// What the event is about, such as an order number; each queue delivers the events of one aggregate in order
-    #[arg(long, value_name = "ID")]
+    /// What the event is about, such as an order number, or none; each queue delivers the events of one aggregate in order
+    #[arg(long, value_parser = parse::text_or_none, value_name = "ID")]
     aggregate: Option<String>,
     /// The version that the aggregate has after this event
     #[arg(long, requires = "aggregate", default_value_t = 0, hide_default_value = true, value_name = "N")]

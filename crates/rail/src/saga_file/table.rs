@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 use ticketrail_client::saga::Definition;
 
+use crate::empty::literal;
 use crate::settings::dependency::Span;
 
 /// A definition without its name.
@@ -40,7 +41,7 @@ pub(crate) struct EventsTable {
 pub(crate) struct EndTable {
     #[serde(skip_serializing_if = "is_default")]
     status: String,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", serialize_with = "literal::name")]
     pub(crate) publish: String,
 }
 
@@ -50,7 +51,7 @@ struct ReviewTable {
     status: String,
     #[serde(skip_serializing_if = "is_default")]
     owner: String,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", serialize_with = "literal::name")]
     queue: String,
     #[serde(skip_serializing_if = "is_default")]
     after: Option<Span>,
@@ -66,7 +67,7 @@ pub(crate) struct StepTable {
     pub(crate) when: String,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) queue: String,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", serialize_with = "literal::name")]
     pub(crate) undo: String,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) key: String,
@@ -86,7 +87,7 @@ pub(crate) struct StepTable {
     pub(crate) pivot: bool,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) status: String,
-    #[serde(skip_serializing_if = "is_default")]
+    #[serde(skip_serializing_if = "is_default", serialize_with = "literal::name")]
     pub(crate) publish: String,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) window: Option<Span>,

@@ -117,8 +117,8 @@ settings! {
     /// Give up on a message if a dependency is unavailable for this long; 0s: never [default: 0s]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     max_hold: Option<Duration> => DURATION, "held at most", zero_is_none, absent_until_set;
-    /// Where a message's key is: header:NAME, tag:NAME or group. Keys take turns, and each has its own limits; '' turns keys off
-    #[arg(long, value_name = "SOURCE")]
+    /// Where a message's key is: header:NAME, tag:NAME or group. Keys take turns, and each has its own limits; `none` turns keys off
+    #[arg(long, value_parser = parse::text_or_none, value_name = "SOURCE")]
     key_by: Option<String> => TEXT, "key by", absent_until_set, hidden_until_set;
     /// The maximum number of messages of one key leased at once; 0: no limit [default: 0]
     #[arg(long, value_name = "N")]

@@ -46,7 +46,7 @@ impl TryFrom<String> for Span {
 
 impl From<Span> for String {
     fn from(Span(duration): Span) -> Self {
-        humantime::format_duration(duration).to_string()
+        ticketrail_input::duration_text(duration)
     }
 }
 

@@ -122,7 +122,7 @@ fn size(value: &Value) -> Result<u64, String> {
 }
 
 fn duration_value(duration: Duration) -> Value {
-    Value::String(humantime::format_duration(duration).to_string())
+    Value::String(ticketrail_input::duration_text(duration))
 }
 
 fn shed_rules(value: &Value) -> Result<Vec<ShedRule>, String> {

@@ -63,5 +63,5 @@ fn rounded(key: &str, node: &Node) -> Option<String> {
     let is_name = key.ends_with("queue") || ["name", "saga", "topic", "undo", "publish", "dependencies"].contains(&key);
     let exact = parse::duration(node.as_text().filter(|_| !is_name)?).ok()?;
     let rounded = whole_millis(exact);
-    (rounded != exact).then(|| humantime::format_duration(rounded).to_string())
+    (rounded != exact).then(|| ticketrail_input::duration_text(rounded))
 }

@@ -10,6 +10,7 @@ use ticketrail_client::QueueConfig;
 
 use super::rule::Rules;
 use super::{Form, SETTINGS, Setting, named};
+use crate::empty::literal;
 
 /// The values by their names in the file.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
@@ -22,7 +23,9 @@ impl Table {
     pub(crate) fn of(settings: &QueueConfig, defaults: &QueueConfig) -> Self {
         let (mut table, complete) = (super::write(settings), super::complete(settings));
         for setting in SETTINGS.iter().filter(|setting| setting.value(defaults).is_some()) {
-            table.extend(setting.value(&complete).map(|value| (setting.name.to_owned(), value)));
+            table.extend(
+                setting.value(&complete).map(|value| (setting.name.to_owned(), literal::setting(setting.name, value))),
+            );
         }
         Self(table)
     }

@@ -13,6 +13,7 @@ use ticketrail_client::{
 use ticketrail_cron::Timing;
 
 use super::{Action, Change, compare};
+use crate::empty::literal;
 use crate::output::timestamp;
 use crate::parse;
 use crate::saga_file::table::{RetryTable, is_default, span};
@@ -22,14 +23,14 @@ use crate::settings::precision;
 /// The schedules of a file, by name.
 pub(super) type Schedules = BTreeMap<String, ScheduleTable>;
 
-/// Declares the keys of a schedule, each with the targets that can have it; none: all can.
+/// Declares the keys of a schedule, each with the targets that can have it; none: all can. `by` names a function that writes it.
 macro_rules! keys {
-    ($($field:ident $key:literal: $type:ty, [$($target:literal)*];)+) => {
+    ($($field:ident $key:literal: $type:ty, [$($target:literal)*] $(by $write:literal)?;)+) => {
         /// A schedule. An empty text means none.
         #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(default, deny_unknown_fields)]
         pub(crate) struct ScheduleTable {
-            $(#[serde(rename = $key, skip_serializing_if = "is_default")] $field: $type,)+
+            $(#[serde(rename = $key, skip_serializing_if = "is_default")] $(#[serde(serialize_with = $write)])? $field: $type,)+
         }
 
         const KEYS: &[(&str, &[&str])] = &[$(($key, &[$($target),*])),+];
@@ -50,16 +51,16 @@ keys! {
     body_base64 "body_base64": Base64, [];
     content_type "content_type": String, [];
     message_type "type": String, ["queue" "topic"];
-    tags "tags": BTreeMap<String, String>, ["queue" "topic"];
-    headers "headers": BTreeMap<String, String>, ["queue" "topic"];
+    tags "tags": BTreeMap<String, String>, ["queue" "topic"] by "literal::table";
+    headers "headers": BTreeMap<String, String>, ["queue" "topic"] by "literal::table";
     correlation_id "correlation_id": String, ["queue" "topic"];
-    reply_to "reply_to": String, ["queue" "topic"];
-    group "group": String, ["queue"];
+    reply_to "reply_to": String, ["queue" "topic"] by "literal::name";
+    group "group": String, ["queue"] by "literal::name";
     priority "priority": Option<u8>, ["queue"];
     ttl "ttl": Option<Span>, ["queue"];
     retry "retry": RetryTable, ["queue"];
     dead_letter_queue "dead_letter_queue": String, ["queue"];
-    aggregate "aggregate": String, ["topic"];
+    aggregate "aggregate": String, ["topic"] by "literal::name";
     search_keys "search_keys": Vec<String>, ["saga"];
 }
 

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use ticketrail_client::{EventFilter, OnFull, Retention, Subscription, TagCondition, TopicInfo};
 
 use super::{Action, Change, Difference};
+use crate::empty::literal;
 use crate::settings::dependency::Span;
 use crate::view::kept::retention_text;
 
@@ -59,7 +60,7 @@ impl From<Size> for String {
 #[serde(default, deny_unknown_fields)]
 struct SubscriptionTable {
     on_full: Full,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "literal::list")]
     types: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     tags: Vec<ConditionTable>,
@@ -69,7 +70,9 @@ struct SubscriptionTable {
 #[serde(default, deny_unknown_fields)]
 struct ConditionTable {
     tag: String,
+    #[serde(serialize_with = "literal::list")]
     any_of: Vec<String>,
+    #[serde(serialize_with = "literal::list")]
     prefixes: Vec<String>,
 }
 
@@ -189,7 +192,7 @@ impl Wanted {
         let change = |action, differences| Change { action, namespace: namespace.to_owned(), differences };
         let topic = topic.to_owned();
         let mut changes = Vec::new();
-        let text = |window: Duration| humantime::format_duration(window).to_string();
+        let text = ticketrail_input::duration_text;
         let known_window = found.map(|info| info.dedup_window);
         let new_window = self.dedup_window.filter(|window| Some(*window) != known_window);
         if found.is_none() || new_window.is_some() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 use ticketrail_client::{Cursor, Gap, KeptEvent, KeptEvents, ReplayCount, Retention};
-use ticketrail_input::size_text;
+use ticketrail_input::{duration_text, size_text};
 
 use super::message::BODY_WIDTH;
 use crate::output::{Card, Row, cut, millis, timestamp};
@@ -12,7 +12,7 @@ use crate::parse;
 
 /// As in `7days or 10 GiB`.
 pub(crate) fn retention_text(retention: Option<Retention>) -> String {
-    let text = |it: Retention| format!("{} or {}", humantime::format_duration(it.max_age), size_text(it.max_bytes));
+    let text = |it: Retention| format!("{} or {}", duration_text(it.max_age), size_text(it.max_bytes));
     retention.map_or_else(|| "none".to_owned(), text)
 }
 

@@ -30,7 +30,8 @@ fn each(server: &Server, line: &str, field: &str) -> Value {
 
 /// Sends a message of a seller to `labels`, and returns its id.
 fn send(server: &Server, seller: &str) -> String {
-    let sent = json(server, &format!("msg send labels label -H seller={seller}"));
+    let header = if seller.is_empty() { String::new() } else { format!(" -H seller={seller}") };
+    let sent = json(server, &format!("msg send labels label{header}"));
     sent[0]["id"].as_str().expect("an id").to_owned()
 }
 
@@ -76,7 +77,7 @@ fn keys_are_listed_and_have_rules() {
     assert_eq!(run(&server, "queue key unset labels acme").ends(0).stderr, "");
     run(&server, "queue key unset labels acme").ends(0).says("had no rule");
     run(&server, "queue key unset labels -- -dash").ends(0).says("was paused, and is delivered again");
-    assert_eq!(json(&server, "queue update labels --key-by ''")["settings"]["key_by"], "");
+    assert_eq!(json(&server, "queue update labels --key-by none")["settings"]["key_by"], "");
 }
 
 #[test]
@@ -185,13 +186,13 @@ fn a_queue_that_has_lost_its_key_by_is_exported_and_made_plain() {
     let (server, other) = (Server::start(&[]), Server::start(&[]));
     run(&server, "queue create labels --key-by group --key-max-leased 5").ends(0);
     run(&server, "queue key set labels acme --weight 4").ends(0);
-    run(&server, "queue update labels --key-by ''").ends(0);
+    run(&server, "queue update labels --key-by none").ends(0);
     let exported = run(&server, "export").ends(0).says("leaves out key_max_leased, the rules of its keys").stdout;
     with_file(&server, "diff --prune", &exported).ends(0);
     with_file(&other, "apply --yes", &exported).ends(0);
 
     // A queue can have max_wait only once its rules are gone.
-    let plain = "[queues.labels]\nkey_by = \"\"\nmax_wait = \"1m\"\nkeys = {}\n";
+    let plain = "[queues.labels]\nkey_by = \"none\"\nmax_wait = \"1m\"\nkeys = {}\n";
     with_file(&server, "apply --yes", plain).ends(2).says("still has rules");
     with_file(&server, "apply --yes --prune", plain).ends(0).says("2 changes made");
     assert_eq!(json(&server, "queue show labels")["stats"]["keys"], Value::Null);

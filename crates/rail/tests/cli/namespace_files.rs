@@ -130,7 +130,7 @@ fn a_mistake_in_a_saga_or_a_schedule_changes_nothing() {
 fn a_prune_keeps_the_dead_letter_queues_of_all_that_a_file_implies() {
     let server = Server::start(&[]);
     let long = "l".repeat(196);
-    let file = format!("{}queues: {{ {long}: }}", ALL.replace("prices: {}", "prices: { subscriptions: { mail: } }"));
+    let file = format!("{}queues: {{ {long}: }}", ALL.replace("prices: {}", "prices: { subscriptions: { mail: {} } }"));
     with_file(&server, "apply --yes", &file).ends(0);
     rail(&server, "queue update mail --dead-letter-queue returns").ends(0);
     rail(&server, "queue create returns --dead-letter-queue mail").ends(0);
@@ -202,12 +202,31 @@ fn a_value_is_stored_as_it_is_written_or_the_difference_is_named() {
 }
 
 #[test]
-fn the_command_for_a_missing_topic_is_accepted_as_printed() {
+fn a_missing_topic_is_refused_with_the_command_that_creates_it() {
     let server = Server::start(&[]);
     let saga = "saga: s\ndeadline: 1h\nsteps: [{name: a, publish: -news}]";
-    let apply = || server.rail_with(&["saga", "apply", "-n", "shop", "-"], saga).ends(0).stderr;
-    let said = apply();
+    let apply = || server.rail_with(&["saga", "apply", "-n", "shop", "-"], saga);
+    let said = apply().ends(4).says("would be lost").stderr;
+    rail(&server, "saga ls -n shop").ends(0).says("no definitions yet");
     let command = said.split('`').find_map(|part| part.strip_prefix("rail ")).expect("a command");
     rail(&server, command).ends(0);
-    assert!(!apply().contains("are lost"));
+    apply().ends(0);
+}
+
+#[test]
+fn a_file_for_another_namespace_than_the_given_one_is_refused() {
+    let server = Server::start(&[]);
+    let file = "[namespaces.production.queues.orders]";
+    with_file(&server, "apply --yes -n staging", file).ends(2).says("namespace production, and not staging");
+    rail(&server, "queue show orders -n production").ends(4);
+    with_file(&server, "apply --yes -n production", file).ends(0);
+}
+
+#[test]
+fn a_file_with_too_many_values_is_refused_with_the_limit() {
+    let server = Server::start(&[]);
+    let merges: String = (0..60).map(|n| format!("m{}: &m{0} {{<<: [*m{n}, *m{n}]}}\n", n + 1)).collect();
+    for file in [format!("a = [{}]", "1,".repeat(600_000)), format!("m0: &m0 {{a: 1}}\n{merges}")] {
+        with_file(&server, "diff", &file).ends(2).says("stdin: the file has more than 600000 keys and values");
+    }
 }

@@ -62,7 +62,7 @@ fn a_wrong_search_is_refused_with_its_line() {
     for (search, says) in [
         ("search: input.customer", "-:6: expected search as a list of paths"),
         ("search:\n  - input.customer\n  - steps.payy.output.id", "-:8: search[1]"),
-        ("search: ['']", "-:6: search[0]"),
+        ("search: ['']", "-:6: search: the value is empty"),
     ] {
         server.rail_with(&["saga", "apply", "-"], &format!("{ORDER}{search}\n")).ends(2).says(says);
     }

@@ -6,10 +6,7 @@ use std::str::FromStr;
 
 use serde::de::{self, Deserialize, Deserializer};
 use serde::{Serialize, Serializer};
-use ticketrail_input::quoted;
-
-/// The text for no address. An empty text means the same.
-const NONE: &str = "none";
+use ticketrail_input::{NONE, quoted};
 
 /// An address to listen on, written `IP:PORT`, or `none`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +26,7 @@ impl FromStr for MaybeAddress {
 
     fn from_str(text: &str) -> Result<Self, String> {
         match text.trim() {
-            "" | NONE => Ok(Self(None)),
+            NONE => Ok(Self(None)),
             address => match address.parse() {
                 Ok(address) => Ok(Self(Some(address))),
                 Err(_) => Err(format!("expected IP:PORT such as 0.0.0.0:8080, or none, but got {text:?}")),
@@ -69,7 +66,6 @@ mod tests {
     #[test]
     fn an_address_may_be_none() {
         for (text, expected) in [
-            ("", None),
             ("none", None),
             ("127.0.0.1:0", Some(SocketAddr::from(([127, 0, 0, 1], 0)))),
             (" 0.0.0.0:8080 ", Some(SocketAddr::from(([0, 0, 0, 0], 8_080)))),
@@ -78,7 +74,7 @@ mod tests {
             assert_eq!(parsed, MaybeAddress(expected), "{text}");
             assert_eq!(parsed.to_string().parse(), Ok(parsed));
         }
-        for wrong in ["8080", "localhost:8080", "off"] {
+        for wrong in ["", "8080", "localhost:8080", "off"] {
             assert!(wrong.parse::<MaybeAddress>().unwrap_err().starts_with("expected IP:PORT"), "{wrong}");
         }
     }

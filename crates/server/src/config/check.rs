@@ -41,7 +41,7 @@ impl Config {
             require(address.is_empty() || is_address(address), key, || format!("HOST:PORT, but it is {address:?}"))?;
         }
         require(self.peer_service_address.is_empty() || !self.peers.0.is_empty(), "peer_service_address", || {
-            "nothing while `peers` is empty, since such a node bootstraps alone, but it is set".to_owned()
+            "nothing while `peers` is none, since such a node bootstraps alone, but it is set".to_owned()
         })?;
         require(self.peers.0.is_empty() || is_address(&self.peer_address()), "advertise_peer", || {
             format!(
@@ -110,7 +110,6 @@ impl Config {
         require((0.0..=1.0).contains(&self.trace_ratio), "trace_ratio", || {
             format!("0 to 1, but it is {}", self.trace_ratio)
         })?;
-        require(!self.trace_as.is_empty(), "trace_as", || "a name, but it is empty".to_owned())?;
         crate::telemetry::filter(&self.log_level).map(drop).map_err(|reason| ConfigError::Value {
             key: "log_level".to_owned(),
             origin: "the configuration".to_owned(),
@@ -252,7 +251,6 @@ mod tests {
             (Config { trace_endpoint: "http://localhost".into(), ..base() }, "trace_endpoint"),
             (Config { trace_ratio: 1.1, ..base() }, "trace_ratio"),
             (Config { trace_ratio: f64::NAN, ..base() }, "trace_ratio"),
-            (Config { trace_as: String::new(), ..base() }, "trace_as"),
             (Config { log_level: "info,=".into(), ..base() }, "log_level"),
             (Config { log_level: "warning".into(), ..base() }, "log_level"),
         ];

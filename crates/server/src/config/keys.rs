@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use ticketrail_core::limits;
+use ticketrail_input::NONE;
 use ticketrail_node::Secret;
 
 use super::{Age, JoinAs, LogFormat, MaybeAddress, PeerList, Size};
@@ -28,7 +29,7 @@ impl Key {
 
 macro_rules! keys {
     ($($(#[doc = $doc:literal])+ $name:ident: $type:ty $(= $read:literal)?,)+) => {
-        /// The configuration of a server.
+        /// The configuration of a server. A text or a path that is written `none` is empty here.
         #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
         #[serde(deny_unknown_fields)]
         pub struct Config {
@@ -62,19 +63,19 @@ keys! {
     /// empty disk replaces that member. 1 to 128 of `A-Z a-z 0-9 . _ -`. Default: the host's name.
     name: String,
     /// The peers of the cluster, as NAME=HOST:PORT, separated by commas. The list is the same on each node and includes
-    /// the node itself. The first peer may bootstrap the cluster; the others join it. Empty: this node is a single-node cluster.
+    /// the node itself. The first peer may bootstrap the cluster; the others join it. none: this node is a single-node cluster.
     peers: PeerList,
     /// A DNS name with the address of every node, as `HOST:PORT`, such as a headless Service. No cluster is bootstrapped while one of
-    /// these nodes has data or does not answer, even if `peers` does not name it. Empty: only `peers` are asked.
+    /// these nodes has data or does not answer, even if `peers` does not name it. none: only `peers` are asked.
     peer_service_address: String,
-    /// The address for peers, as `IP:PORT`. Unused while `peers` is empty. If other machines can reach this address,
+    /// The address for peers, as `IP:PORT`. Unused while `peers` is none. If other machines can reach this address,
     /// peer_secret_file or peer_tls_cert_file is required.
     peer_listen: SocketAddr = "super::address::required",
     /// A file with the secret that all peers share, 32 bytes or more; `openssl rand -hex 32` generates one. Peers refuse a node
-    /// with a different secret. Instead of the file, TICKETRAIL_PEER_SECRET may contain the secret itself. Empty: no secret.
+    /// with a different secret. Instead of the file, TICKETRAIL_PEER_SECRET may contain the secret itself. none: no secret.
     peer_secret_file: PathBuf,
     /// The certificate that this node presents to its peers, with its chain, in PEM. Peers then use mutual TLS, and refuse a
-    /// node without a certificate unless a secret is also set. The server reloads a changed file within seconds. Empty: no
+    /// node without a certificate unless a secret is also set. The server reloads a changed file within seconds. none: no
     /// certificate.
     peer_tls_cert_file: PathBuf,
     /// The private key of the node's certificate, in PEM.
@@ -82,10 +83,10 @@ keys! {
     /// The CAs that sign node certificates, in PEM. Any certificate that they sign is accepted as a node's, whatever name it
     /// carries, so they must sign nothing else.
     peer_tls_ca_file: PathBuf,
-    /// The address at which peers reach this node, as `HOST:PORT`. Use a stable DNS name. Empty: as in
+    /// The address at which peers reach this node, as `HOST:PORT`. Use a stable DNS name. none: as in
     /// `peers`.
     advertise_peer: String,
-    /// The address at which clients reach this node, as `HOST:PORT`, so that they can call the leader directly. Empty:
+    /// The address at which clients reach this node, as `HOST:PORT`, so that they can call the leader directly. none:
     /// the host of advertise_peer and the port of listen.
     advertise_client: String,
     /// Whether replies name the leader's advertise_client, so that clients can call it directly. Turn it off if some clients cannot
@@ -105,15 +106,15 @@ keys! {
     /// any free port. none: no HTTP port.
     http_listen: MaybeAddress,
     /// The server certificate for the gRPC and HTTP ports, with its chain, in PEM. The server reloads a changed file within
-    /// seconds. Empty: connections are not encrypted.
+    /// seconds. none: connections are not encrypted.
     tls_cert_file: PathBuf,
     /// The private key of the certificate, in PEM.
     tls_key_file: PathBuf,
-    /// The CAs for verifying client certificates, in PEM. The access file grants permissions to the names in them. Empty:
+    /// The CAs for verifying client certificates, in PEM. The access file grants permissions to the names in them. none:
     /// clients authenticate with tokens.
     tls_client_ca_file: PathBuf,
     /// The access control file, in TOML: identities with their tokens and permissions. The server reloads a changed file within
-    /// seconds. Empty: anyone who can reach the server has full access.
+    /// seconds. none: anyone who can reach the server has full access.
     access_file: PathBuf,
     /// Whether other machines may reach the client ports without an access_file, which gives everyone full access, or without a
     /// certificate, which leaves traffic unencrypted. Required in these two cases only.
@@ -122,11 +123,11 @@ keys! {
     /// reaches the port can change everything, so it is off by default in `rail serve`. It is on in `rail dev`.
     console: bool,
     /// The console's address in a browser, such as `https://ops.example.com/ticketrail`. The console answers under this host name, and
-    /// below this path, which a proxy must pass on unchanged. Empty: the address of each request, without a path.
+    /// below this path, which a proxy must pass on unchanged. none: the address of each request, without a path.
     console_url: String,
-    /// A file for the actual HTTP address, written as soon as probes are answered. Empty: no file.
+    /// A file for the actual HTTP address, written as soon as probes are answered. none: no file.
     http_ready_file: PathBuf,
-    /// A file for the actual client address, written as soon as the node serves clients. Empty: no file.
+    /// A file for the actual client address, written as soon as the node serves clients. none: no file.
     ready_file: PathBuf,
     /// Whether an enqueue creates a queue that does not exist, and a receive waits for one.
     auto_create: bool,
@@ -146,7 +147,7 @@ keys! {
     /// The format of log lines: auto (pretty on a terminal, JSON elsewhere), pretty or json.
     log_format: LogFormat,
     /// Where traces go: the address of an OpenTelemetry collector or a tracing system that accepts OTLP over gRPC, such as
-    /// `http://localhost:4317`. With https, its certificate is checked. Empty: no traces.
+    /// `http://localhost:4317`. With https, its certificate is checked. none: no traces.
     trace_endpoint: String,
     /// The fraction of calls that start a trace, 0 to 1, when neither the caller nor a message is part of one. Otherwise the
     /// caller's or the sender's sampling decision applies. 0: only traces that others start are continued.
@@ -289,6 +290,7 @@ impl Config {
             }
             let _ = writeln!(text, "# Environment: {}.", key.variable());
             if let Some(value) = table.get(key.name) {
+                let value = if value.as_str() == Some("") { toml::Value::from(NONE) } else { value.clone() };
                 let _ = writeln!(text, "{} = {value}\n", key.name);
             }
         }

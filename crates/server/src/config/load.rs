@@ -8,7 +8,7 @@ use figment::providers::Serialized;
 use figment::value::{Dict, Map, Value};
 use figment::{Figment, Metadata, Profile, Provider, Source};
 use ticketrail_input::document::{Node, unknown_key};
-use ticketrail_input::{limits, nearest, quoted, read_file, text};
+use ticketrail_input::{FILL_OR_NONE, FILL_OR_OMIT, NONE, limits, nearest, quoted, read_file, text};
 use ticketrail_node::Secret;
 
 use super::{Config, Overrides};
@@ -17,16 +17,6 @@ const PREFIX: &str = "TICKETRAIL_";
 const ENVIRONMENT: &str = "the environment";
 /// The variable, without the prefix, that contains the peers' secret itself.
 const PEER_SECRET: &str = "peer_secret";
-
-/// The keys that protect something, and what an empty value does.
-const PROTECTIONS: [(&str, &str); 6] = [
-    ("access_file", "every caller may do everything"),
-    ("tls_cert_file", "clients connect without TLS"),
-    ("tls_client_ca_file", "no client's certificate is checked"),
-    ("peers", "a new node founds a cluster of its own"),
-    ("peer_secret_file", "no secret for the peers is read from a file"),
-    ("peer_tls_cert_file", "peers connect without TLS"),
-];
 
 /// Variables with our prefix that are not for the server. They are the client's. Kubernetes also makes some for a
 /// Service with the name `ticketrail`.
@@ -92,15 +82,6 @@ impl Config {
         environment: impl IntoIterator<Item = (OsString, OsString)>,
         overrides: Overrides,
     ) -> Result<Self, ConfigError> {
-        Self::load_with_warnings(file, environment, overrides).map(|(config, _)| config)
-    }
-
-    /// As [`Config::load_with`]. Also returns a warning for each protection that a source has turned off with an empty value.
-    pub fn load_with_warnings(
-        file: Option<&Path>,
-        environment: impl IntoIterator<Item = (OsString, OsString)>,
-        overrides: Overrides,
-    ) -> Result<(Self, Vec<String>), ConfigError> {
         let mut figment = Figment::new();
         let file = file.map(File::read).transpose()?;
         if let Some(file) = &file {
@@ -110,23 +91,34 @@ impl Config {
         let peer_secret = environment.take_secret()?;
         check_keys(&environment.values, |_| ENVIRONMENT.to_owned(), variable)?;
         let figment = figment.merge(environment).merge(Serialized::defaults(overrides));
-        let warnings = empty_protections(&figment, file.as_ref());
-        let figment = figment.join(Serialized::defaults(Config::defaults()));
+        let off = turned_off(&figment, file.as_ref())?;
+        let figment = figment.merge(Serialized::defaults(off)).join(Serialized::defaults(Config::defaults()));
         let mut config: Config = figment.extract_lossy().map_err(|error| value_error(&error, file.as_ref()))?;
         config.peer_secret = peer_secret;
         config.check()?;
-        Ok((config, warnings))
+        Ok(config)
     }
 }
 
-/// An unset variable in a template leaves an empty value, which overrides the other sources.
-fn empty_protections(sources: &Figment, file: Option<&File>) -> Vec<String> {
-    let warning = |(key, effect): &(&str, &str)| {
-        sources.find_value(key).ok().filter(|value| value.as_str().is_some_and(|text| text.trim().is_empty()))?;
-        let (key, origin) = source_of(key, sources.find_metadata(key), file);
-        Some(format!("{key} in {origin} is empty, so {effect}; leave it out if you mean that"))
-    };
-    PROTECTIONS.iter().filter_map(warning).collect()
+/// The keys that are `none`, each with the empty value that stands for it in a [`Config`]. An empty value in a source is refused: an
+/// unset variable in a template leaves one, and it would override the other sources.
+fn turned_off(sources: &Figment, file: Option<&File>) -> Result<Dict, ConfigError> {
+    let defaults = Figment::new().merge(Serialized::defaults(Config::defaults()));
+    let mut off = Dict::new();
+    for key in Config::KEYS.iter().map(|key| key.name) {
+        let text_in = |figment: &Figment| figment.find_value(key).ok().and_then(Value::into_string);
+        let Some(text) = text_in(sources) else { continue };
+        let default = text_in(&defaults);
+        if text.trim().is_empty() {
+            let remedy = if matches!(default.as_deref(), Some("" | NONE)) { FILL_OR_NONE } else { FILL_OR_OMIT };
+            let (key, origin) = source_of(key, sources.find_metadata(key), file);
+            return Err(ConfigError::Value { key, origin, reason: format!("the value is empty; {remedy}") });
+        }
+        if text == NONE && default.as_deref() == Some("") {
+            off.insert(key.to_owned(), Value::from(String::new()));
+        }
+    }
+    Ok(off)
 }
 
 /// A key as its source writes it, and that source.
@@ -466,6 +458,7 @@ mod tests {
         let config = Config { max_waiting_receives: 7, ready_file: "/run/ready".into(), ..Config::defaults() };
         let text = config.print().unwrap();
         assert_eq!(load(&text, &[], Overrides::default()), Ok(config));
+        assert!(text.contains("\naccess_file = \"none\"\n"), "{text}");
         for key in Config::KEYS {
             assert!(text.contains(&format!("\n{} = ", key.name)), "{} is not printed", key.name);
             assert!(text.contains(&key.variable()), "{} has no variable", key.name);
@@ -474,19 +467,23 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_value_that_turns_off_a_protection_is_named() {
-        let warnings = |name: &str| {
-            Config::load_with_warnings(None, [(name.into(), OsString::new())], Overrides::default())
-                .expect("a configuration")
-                .1
-        };
-        for (key, effect) in PROTECTIONS {
-            let name = variable(key);
-            assert_eq!(
-                warnings(&name),
-                [format!("{name} in the environment is empty, so {effect}; leave it out if you mean that")]
-            );
+    fn an_empty_value_is_refused_for_each_key_and_source() {
+        for key in Config::KEYS {
+            let (name, variable) = (key.name, key.variable());
+            let error = load("", &[(variable.as_str(), "")], Overrides::default()).unwrap_err().to_string();
+            assert!(error.starts_with(&format!("{variable} in the environment: the value is empty")), "{error}");
+            let error = load(&format!("{name} = ' '"), &[], Overrides::default()).unwrap_err().to_string();
+            assert!(error.starts_with(name) && error.contains(":1: the value is empty"), "{error}");
         }
-        assert!(warnings("TICKETRAIL_TRACE_ENDPOINT").is_empty());
+        let flag = Overrides { access_file: Some(PathBuf::new()), ..Default::default() };
+        assert!(load("", &[], flag).unwrap_err().to_string().ends_with("write none to turn it off"));
+    }
+
+    #[test]
+    fn none_turns_off_what_another_source_has_set() {
+        let text = "access_file = 'a'\npeers = 'a=b:1'\ntrace_endpoint = 'http://c:1'\ntrace_as = 'none'";
+        let variables = [("TICKETRAIL_ACCESS_FILE", "none"), ("TICKETRAIL_PEERS", "none")];
+        let flag = Overrides { trace_endpoint: Some("none".to_owned()), ..Default::default() };
+        assert_eq!(load(text, &variables, flag), Ok(Config { trace_as: "none".to_owned(), ..Config::defaults() }));
     }
 }

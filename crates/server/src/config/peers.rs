@@ -6,13 +6,14 @@ use std::str::FromStr;
 
 use serde::de::{self, Deserialize, Deserializer, SeqAccess, Visitor};
 use serde::{Serialize, Serializer};
+use ticketrail_input::{FILL_OR_NONE, NONE};
 
 /// The most named peers. Higher ids are for nodes that join later.
 const MOST: usize = 99;
 /// The longest name, in bytes.
 const NAME_BYTES: usize = 128;
 
-/// The named peers, written `rail-0=HOST:PORT,rail-1=HOST:PORT`. A file may also have a list of `NAME=HOST:PORT`.
+/// The named peers, written `rail-0=HOST:PORT,rail-1=HOST:PORT`, or `none`. A file may also have a list of `NAME=HOST:PORT`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct PeerList(pub Vec<(String, String)>);
 
@@ -38,6 +39,9 @@ pub(super) fn is_name(text: &str) -> bool {
 
 impl fmt::Display for PeerList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.is_empty() {
+            return f.write_str(NONE);
+        }
         for (place, (name, address)) in self.0.iter().enumerate() {
             let comma = if place == 0 { "" } else { "," };
             write!(f, "{comma}{name}={address}")?;
@@ -50,8 +54,11 @@ impl FromStr for PeerList {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
-        Self::of(parts)
+        if text.trim() == NONE {
+            return Ok(Self::default());
+        }
+        let peers = Self::of(text.split(',').map(str::trim).filter(|part| !part.is_empty()))?;
+        if peers.0.is_empty() { Err(format!("the list of peers is empty; {FILL_OR_NONE}")) } else { Ok(peers) }
     }
 }
 
@@ -120,7 +127,9 @@ mod tests {
         assert_eq!(peers.address_of("rail-1"), Some("10.0.0.2:50001"));
         assert_eq!(peers.address_of("rail-9"), None);
         assert_eq!(" a=b:1 , c=d:2, ".parse::<PeerList>().map(|peers| peers.0.len()), Ok(2));
-        assert_eq!("".parse(), Ok(PeerList::default()));
+        assert_eq!("none".parse(), Ok(PeerList::default()));
+        assert_eq!(PeerList::default().to_string(), "none");
+        assert!("".parse::<PeerList>().is_err() && ",,".parse::<PeerList>().is_err());
         #[derive(serde::Deserialize)]
         struct File {
             peers: PeerList,

@@ -15,7 +15,7 @@ fn the_reference_lists_the_settings() {
         // Where the default differs from machine to machine, the documentation says it.
         let default = match defaults.get(name) {
             _ if key.doc.contains("Default:") => String::new(),
-            Some(toml::Value::String(text)) if text.is_empty() => "Default: empty. ".to_owned(),
+            Some(toml::Value::String(text)) if text.is_empty() => "Default: `none`. ".to_owned(),
             Some(toml::Value::String(text)) => format!("Default: `{text}`. "),
             Some(value) => format!("Default: `{value}`. "),
             None => panic!("expected a default of {name}"),

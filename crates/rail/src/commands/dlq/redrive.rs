@@ -2,7 +2,6 @@
 
 use std::time::{Duration, SystemTime};
 
-use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 use ticketrail_client::command_line::{command_in, key_text};
 use ticketrail_client::{DeadLetterReason, DeadLetters, Redrive, RedriveCall, RedriveCount, RedriveState};
@@ -24,7 +23,7 @@ pub(super) struct Which {
     /// A dead-letter queue; or a source queue, to select only its dead letters
     pub(super) queue: String,
     /// Only messages with this code, as `rail dlq causes` shows it
-    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long)]
     code: Option<String>,
     /// Only messages that are dead letters for this reason; repeatable
     #[arg(long = "dead-letter-reason", value_enum, value_name = "REASON")]
@@ -33,7 +32,7 @@ pub(super) struct Which {
     #[arg(long = "tag", value_parser = parse::pair, value_name = "KEY=VALUE")]
     tags: Vec<(String, String)>,
     /// Only messages of this group
-    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long)]
     group: Option<String>,
     /// Only messages with this key; '' is the key of messages without a value
     #[arg(long, value_name = "KEY")]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use ticketrail_client::command_line::command_in;
-use ticketrail_client::{Client, Error, Reason};
+use ticketrail_client::{Client, Error};
 use ticketrail_input::Mistake;
 
 use crate::exit::{Exit, Failure};
@@ -21,12 +21,11 @@ pub(super) async fn apply(client: &Client, files: &[PathBuf], dry_run: bool, for
     let read: Vec<SagaFile> = files.iter().map(|file| self::read(file)).collect::<Result<_, _>>()?;
     for file in &read {
         check(client, file).await?;
-        check_empty(client, file).await?;
         advise(file);
         super::advise_of_events(client, file).await?;
         super::keys::advise_of_keys(client, file).await?;
         if admin.views_all_names().await? {
-            name_missing(client, file).await?;
+            check_names(client, file).await?;
         }
     }
     if dry_run {
@@ -67,24 +66,6 @@ async fn check(client: &Client, file: &SagaFile) -> Result<(), Failure> {
     checked.map_err(|error| refused(file, error))
 }
 
-/// Refuses, or warns of, the empty values that would replace those of the newest version.
-async fn check_empty(client: &Client, file: &SagaFile) -> Result<(), Failure> {
-    let stored = match client.admin().saga_definition(file.definition.name()).await {
-        Err(error) if matches!(error.reason(), Some(Reason::SagaDefinitionNotFound | Reason::PermissionDenied)) => {
-            return Ok(());
-        }
-        stored => stored?.definition,
-    };
-    for value in file.empty_values().iter().filter(|value| value.is_set_in(&stored)) {
-        value.check_replacing(&file.origin)?;
-        // `read` has warned of the others.
-        if value.is_common {
-            output::say(value.warning().in_file(&file.origin));
-        }
-    }
-    Ok(())
-}
-
 /// Names what is allowed in a definition, but is hardly ever meant.
 pub(in crate::commands) fn advise(file: &SagaFile) {
     let steps = saga_graph::steps(&file.definition);
@@ -115,25 +96,23 @@ pub(in crate::commands) fn advise(file: &SagaFile) {
     }
 }
 
-/// Names queues and topics that do not exist: they may be mistyped. An event for a missing topic is lost.
-async fn name_missing(client: &Client, file: &SagaFile) -> Result<(), Error> {
+/// Names the queues that do not exist, which may be mistyped. Refuses a topic that does not, since its events would be lost.
+async fn check_names(client: &Client, file: &SagaFile) -> Result<(), Failure> {
     let admin = client.admin();
     let definition = SagaTable::of(&file.definition);
-    let queues: Vec<String> = admin.queues().await?.into_iter().map(|info| info.name).collect();
     let topics: Vec<String> = admin.topics().await?.into_iter().map(|info| info.name).collect();
-    let missing = |names: Vec<&String>, known: &[String]| {
-        let names = names.into_iter().filter(|name| !name.is_empty() && !known.contains(name)).cloned();
-        names.collect::<BTreeSet<String>>().into_iter().collect::<Vec<_>>()
-    };
-    let events = [&definition.cancelled.publish];
-    let new = missing(definition.step_queues().collect(), &queues).join(", ");
-    let lost = missing(definition.steps.iter().map(|step| &step.publish).chain(events).collect(), &topics);
-    if !new.is_empty() {
-        output::say(format!("{}: these queues are new, and are created with their first message: {new}", file.origin));
+    let mut published = definition.all_steps().map(|step| &step.publish).chain([&definition.cancelled.publish]);
+    if let Some(topic) = published.find(|topic| !topic.is_empty() && !topics.contains(topic)) {
+        let create = command_in(client.namespace(), "topic create", &[topic], "");
+        let what = format!("{}: topic {topic:?} does not exist, so its events would be lost", file.origin);
+        return Err(Failure::new(Exit::NotFound, what, format!("create it with `{create}`")));
     }
-    for topic in lost {
-        let create = command_in(client.namespace(), "topic create", &[&topic], "");
-        output::say(format!("{}: events for {topic} are lost until you create that with `{create}`", file.origin));
+    let queues: Vec<String> = admin.queues().await?.into_iter().map(|info| info.name).collect();
+    let new: BTreeSet<&str> =
+        definition.step_queues().filter(|queue| !queues.contains(queue)).map(String::as_str).collect();
+    if !new.is_empty() {
+        let new = Vec::from_iter(new).join(", ");
+        output::say(format!("{}: these queues are new, and are created with their first message: {new}", file.origin));
     }
     Ok(())
 }
@@ -144,7 +123,7 @@ fn read(path: &Path) -> Result<SagaFile, Failure> {
     let wrong = |mistake: Mistake| Failure::usage(mistake.in_file(path.display()), HELP);
     let mut file = SagaFile::parse(&input::text(path)?).map_err(wrong)?;
     file.origin = path.display().to_string();
-    for note in file.rounded().into_iter().chain(file.empty_names()) {
+    for note in file.rounded() {
         output::say(note.in_file(&file.origin));
     }
     Ok(file)

@@ -28,7 +28,7 @@ pub(super) struct Ls {
     #[arg(long, value_enum)]
     phase: Option<PhaseArg>,
     /// Only sagas with this status
-    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new(), value_name = "STATUS")]
+    #[arg(long, value_name = "STATUS")]
     status: Option<String>,
     /// Only sagas with a step or an undo that has failed 5 times or more, and is not stuck yet
     #[arg(long)]

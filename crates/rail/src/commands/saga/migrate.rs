@@ -6,7 +6,6 @@ mod mover;
 use std::time::Duration;
 
 use clap::Args;
-use clap::builder::NonEmptyStringValueParser;
 use ticketrail_client::command_line::command_in;
 use ticketrail_client::saga::{Migration, MigrationCause};
 use ticketrail_client::{Client, Reason};
@@ -23,7 +22,7 @@ pub(super) struct Migrate {
     /// The definition
     definition: String,
     /// The ids of the sagas; or select them with --all, --from or a filter
-    #[arg(value_name = "ID", conflicts_with = "filter", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(value_name = "ID", conflicts_with = "filter")]
     ids: Vec<String>,
     /// The target version
     #[arg(long, value_name = "VERSION", value_parser = version)]

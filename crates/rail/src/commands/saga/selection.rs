@@ -12,7 +12,7 @@ use crate::view::saga_waits::{RESTORED, stuck_code};
 #[derive(Debug, Args)]
 pub(super) struct Selection {
     /// With --all: only what is stuck with this code, such as RESTORED
-    #[arg(long, value_name = "CODE", requires = "all", conflicts_with = "id", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "CODE", requires = "all", conflicts_with = "id")]
     pub(super) code: Option<String>,
     /// With --all: only sagas that are stuck with the code RESTORED for this cause
     #[arg(long, value_enum, requires = "all", conflicts_with = "id")]

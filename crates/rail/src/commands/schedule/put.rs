@@ -58,8 +58,8 @@ pub(super) struct Put {
     /// The media type of the body or the input, such as application/json
     #[arg(long, value_name = "TYPE")]
     content_type: Option<String>,
-    /// The group of the message
-    #[arg(long, value_name = "GROUP", conflicts_with_all = ["topic", "saga"])]
+    /// The group of the message, or none
+    #[arg(long, value_parser = parse::text_or_none, value_name = "GROUP", conflicts_with_all = ["topic", "saga"])]
     group: Option<String>,
     /// The priority of the message, 0 to 9; 9 is the highest [default: 4]
     #[arg(long, value_parser = clap::value_parser!(u8).range(0..=9), value_name = "N", conflicts_with_all = ["topic", "saga"])]
@@ -67,8 +67,8 @@ pub(super) struct Put {
     /// The message expires this long after its run has started [default: the queue's]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION", conflicts_with_all = ["topic", "saga"])]
     ttl: Option<Duration>,
-    /// What the event is about; each queue delivers the events of one aggregate in order
-    #[arg(long, value_name = "ID", requires = "topic")]
+    /// What the event is about, or none; each queue delivers the events of one aggregate in order
+    #[arg(long, value_parser = parse::text_or_none, value_name = "ID", requires = "topic")]
     aggregate: Option<String>,
     /// A search key for the sagas, in addition to the name of the schedule; up to two
     #[arg(long = "search-key", value_name = "KEY", requires = "saga")]

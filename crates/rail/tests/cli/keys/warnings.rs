@@ -27,13 +27,13 @@ fn a_rule_that_outlives_key_by_is_pointed_out() {
     let server = Server::start(&[]);
     let warning = "its rule limits the whole queue";
     with_file(&server, "apply --yes", "queues: {labels: {key_by: group, keys: {'': {rate: 2}, a: {rate: 1}}}}").ends(0);
-    with_file(&server, "apply --dry-run", "queues: {labels: {key_by: ''}}")
+    with_file(&server, "apply --dry-run", "queues: {labels: {key_by: none}}")
         .ends(0)
         .says(warning)
         .says("to no new message");
-    let pruned = with_file(&server, "apply --dry-run --prune", "queues: {labels: {key_by: '', keys: {}}}").ends(0);
+    let pruned = with_file(&server, "apply --dry-run --prune", "queues: {labels: {key_by: none, keys: {}}}").ends(0);
     assert!(!pruned.stderr.contains(warning), "{}", pruned.stderr);
-    run(&server, "queue update labels --key-by ''").ends(0).says(warning);
+    run(&server, "queue update labels --key-by none").ends(0).says(warning);
     run(&server, "queue key pause labels ''").ends(0).says("its pause stops the whole queue");
 }
 

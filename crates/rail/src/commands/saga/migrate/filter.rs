@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use clap::Args;
-use clap::builder::NonEmptyStringValueParser;
 use ticketrail_client::saga::{ListCall, Phase, Saga};
 
 use crate::commands::saga::list::PhaseArg;
@@ -20,7 +19,7 @@ pub(super) struct Filter {
     #[arg(long, value_enum)]
     phase: Option<PhaseArg>,
     /// Only sagas with this status
-    #[arg(long, value_name = "STATUS", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "STATUS")]
     status: Option<String>,
     /// Only sagas with a step or an undo that has failed 5 times or more, and is not stuck yet
     #[arg(long)]
@@ -29,7 +28,7 @@ pub(super) struct Filter {
     #[arg(long)]
     stuck: bool,
     /// Only sagas with this search key or id
-    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "KEY")]
     search: Option<String>,
     /// Only sagas that have been in their phase for at least this long
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]

@@ -48,9 +48,7 @@ fn write(value: &Value, key: &str, depth: usize, rng: &mut Rng, text: &mut Strin
 fn inexact(key: &str, exact: &str) -> Option<String> {
     let micro = std::time::Duration::from_micros(1);
     if ["lease", "ttl", "dedup_window", "max_age", "breaker_pause", "deadline", "wait", "backoff_base"].contains(&key) {
-        return Some(
-            humantime::format_duration(humantime::parse_duration(exact).ok()?.checked_sub(micro)?).to_string(),
-        );
+        return Some(ticketrail_input::duration_text(humantime::parse_duration(exact).ok()?.checked_sub(micro)?));
     }
     let time = humantime::parse_rfc3339(exact).ok().filter(|_| key == "start" || key == "end")?;
     Some(humantime::format_rfc3339_micros(time - micro).to_string())
