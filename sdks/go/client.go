@@ -38,19 +38,20 @@ type Client struct {
 	drained      *sync.Map // has each *worker from the end of its drain until it holds no lease
 }
 
-// A ClientOption is a setting for [NewClient].
+// A ClientOption is a setting for [NewClient]. An empty text is refused, as is an empty variable. For a token or a file, "none"
+// means that there is none.
 type ClientOption func(*clientSettings)
 
 type clientSettings struct {
 	addresses                                              []string
-	namespace, token, tokenFile, caFile, certFile, keyFile string
+	namespace, token, tokenFile, caFile, certFile, keyFile *string
 	tls                                                    *tls.Config
 	timeout                                                time.Duration
 	logger                                                 *slog.Logger
 	tokenProvider                                          func(TokenRequest) (string, error)
 	codec                                                  Codec
 	followHints                                            *bool
-	getenv                                                 func(string) string
+	lookupEnv                                              func(string) (string, bool)
 	hooks                                                  hooks
 	maxBodyBytes                                           int
 	forTests                                               bool
@@ -63,13 +64,13 @@ func WithAddresses(addresses ...string) ClientOption {
 }
 
 // WithNamespace sets the namespace. The default is TICKETRAIL_NAMESPACE, or else "default".
-func WithNamespace(name string) ClientOption { return func(s *clientSettings) { s.namespace = name } }
+func WithNamespace(name string) ClientOption { return func(s *clientSettings) { s.namespace = &name } }
 
 // WithToken sets the access token. The default is the file in TICKETRAIL_TOKEN_FILE, or else TICKETRAIL_TOKEN.
-func WithToken(token string) ClientOption { return func(s *clientSettings) { s.token = token } }
+func WithToken(token string) ClientOption { return func(s *clientSettings) { s.token = &token } }
 
 // WithTokenFile reads the access token from a file, and again while the client runs, so that it can be rotated.
-func WithTokenFile(path string) ClientOption { return func(s *clientSettings) { s.tokenFile = path } }
+func WithTokenFile(path string) ClientOption { return func(s *clientSettings) { s.tokenFile = &path } }
 
 // WithTokenProvider gets the access token from a function: at most once a second, and when the server has refused it, so it
 // should cache. After the first time it runs in a goroutine of its own, and the last token serves while it hangs or fails.
@@ -82,12 +83,12 @@ func WithTokenProvider(token func(TokenRequest) (string, error)) ClientOption {
 func WithCodec(codec Codec) ClientOption { return func(s *clientSettings) { s.codec = codec } }
 
 // WithCAFile turns TLS on, and trusts the CAs in this PEM file instead of the system's. The default is TICKETRAIL_TLS_CA.
-func WithCAFile(path string) ClientOption { return func(s *clientSettings) { s.caFile = path } }
+func WithCAFile(path string) ClientOption { return func(s *clientSettings) { s.caFile = &path } }
 
 // WithCertificate turns TLS on, and presents the client certificate in these PEM files. The defaults are TICKETRAIL_TLS_CERT
 // and TICKETRAIL_TLS_KEY.
 func WithCertificate(certFile, keyFile string) ClientOption {
-	return func(s *clientSettings) { s.certFile, s.keyFile = certFile, keyFile }
+	return func(s *clientSettings) { s.certFile, s.keyFile = &certFile, &keyFile }
 }
 
 // WithTLSConfig turns TLS on with this configuration, which replaces the CA file and the client certificate.
@@ -114,12 +115,12 @@ func WithFollowHints(follow bool) ClientOption {
 
 // WithoutEnvironment ignores the TICKETRAIL_ variables, as a client for a second cluster should.
 func WithoutEnvironment() ClientOption {
-	return func(s *clientSettings) { s.getenv = func(string) string { return "" } }
+	return func(s *clientSettings) { s.lookupEnv = func(string) (string, bool) { return "", false } }
 }
 
 // NewClient checks the settings and returns a client, which connects when it is first used.
 func NewClient(options ...ClientOption) (*Client, error) {
-	s := clientSettings{timeout: defaultCallTimeout, getenv: os.Getenv, hooks: telemetryHooks(), maxBodyBytes: maxInputBytes}
+	s := clientSettings{timeout: defaultCallTimeout, lookupEnv: os.LookupEnv, hooks: telemetryHooks(), maxBodyBytes: maxInputBytes}
 	for _, option := range options {
 		option(&s)
 	}
@@ -138,7 +139,11 @@ func NewClient(options ...ClientOption) (*Client, error) {
 		return nil, err
 	}
 	if s.addresses == nil {
-		s.addresses = strings.Split(cmp.Or(s.getenv("TICKETRAIL_ADDR"), "127.0.0.1:50000"), ",")
+		list, err := s.text(nil, "", "TICKETRAIL_ADDR")
+		if err != nil {
+			return nil, err
+		}
+		s.addresses = strings.Split(cmp.Or(list, "127.0.0.1:50000"), ",")
 	}
 	if len(s.addresses) == 0 {
 		return nil, invalid("expected at least one address of a server, but got none")
@@ -164,10 +169,13 @@ func NewClient(options ...ClientOption) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	namespace := cmp.Or(s.namespace, s.getenv("TICKETRAIL_NAMESPACE"), "default")
+	namespace, err := s.text(s.namespace, "WithNamespace", "TICKETRAIL_NAMESPACE")
+	if err != nil {
+		return nil, err
+	}
 	c := &Client{
 		drained:   new(sync.Map),
-		namespace: namespace, timeout: s.timeout, logger: s.logger, bodies: bodies{s.codec}, hooks: &s.hooks,
+		namespace: cmp.Or(namespace, "default"), timeout: s.timeout, logger: s.logger, bodies: bodies{s.codec}, hooks: &s.hooks,
 		maxBodyBytes: s.maxBodyBytes, forTests: s.forTests,
 	}
 	open := func() (*routes, error) { return newRoutes(hosts, config, token, followHints, c.log) }
@@ -191,11 +199,37 @@ func (c *Client) Close() error {
 
 func (c *Client) log() *slog.Logger { return cmp.Or(c.logger, slog.Default()) }
 
+// text returns the value of an option, or else that of its variable, or "" if neither is set. An empty value is refused: it is
+// what a script or a template leaves of a variable that it lacks.
+func (s *clientSettings) text(given *string, option, variable string) (string, error) {
+	name := variable
+	value, isSet := s.lookupEnv(variable)
+	if given != nil {
+		name, value, isSet = "the value of "+option, *given, true
+	}
+	if isSet && strings.TrimSpace(value) == "" {
+		return "", invalid("%s is empty; give it a value, or leave it unset", name)
+	}
+	return value, nil
+}
+
+// optional is like text, for a setting that "none" turns off.
+func (s *clientSettings) optional(given *string, option, variable string) (string, error) {
+	value, err := s.text(given, option, variable)
+	if value == "none" {
+		return "", nil
+	}
+	return value, err
+}
+
 func (s *clientSettings) readFollowHints() (bool, error) {
 	if s.followHints != nil {
 		return *s.followHints, nil
 	}
-	value := s.getenv("TICKETRAIL_FOLLOW_HINTS")
+	value, err := s.text(nil, "", "TICKETRAIL_FOLLOW_HINTS")
+	if err != nil {
+		return false, err
+	}
 	switch strings.ToLower(value) {
 	case "", "true", "1":
 		return true, nil

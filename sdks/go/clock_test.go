@@ -22,7 +22,7 @@ func advanceUntil(ctx context.Context, t *testing.T, server *ticketrailtest.Serv
 }
 
 func TestTwentyRetriesWithTheirProgress(t *testing.T) {
-	ctx, server, client := start(t, "queues: { export: { outcome_retention: 7d, failure_window: 7d } }")
+	ctx, server, client := start(t, "queues: { export: { outcome_retention: 7d } }")
 	background(t, func(ctx context.Context) error {
 		return ticketrail.Work(ctx, client, "export", func(_ context.Context, _ any, task *ticketrail.Task) (page int, err error) {
 			if err := task.Progress.Decode(&page); err != nil || page == 20 {
@@ -109,6 +109,40 @@ func TestADeadLetterIsNoResult(t *testing.T) {
 	_, err = client.WaitResult(ctx, ticketrail.ByDedupID("quotes", "q-1"))
 	if dead, ok := errors.AsType[*ticketrail.DeadLetterError](err); !ok || *dead != want {
 		t.Errorf("expected %+v, but got %v", want, err)
+	}
+}
+
+func TestADuplicateSaysWhatBecameOfTheFirstMessage(t *testing.T) {
+	ctx, _, client := start(t, "queues: { quotes: { outcome_retention: 1h } }")
+	message := ticketrail.Message{DedupID: "q-1"}
+	sendTwice := func() (ticketrail.Sent, ticketrail.Sent) {
+		sent, err := client.Send(ctx, "quotes", message)
+		check(t, err)
+		results, err := client.SendMany(ctx, "quotes", []ticketrail.Message{message})
+		check(t, err)
+		return sent, results[0].Sent
+	}
+	sent, again := sendTwice()
+	if sent.First != (ticketrail.First{}) || again.First != (ticketrail.First{State: "ready"}) || again.IsDead() {
+		t.Errorf("expected a new message and a duplicate of a ready one, but got %+v and %+v", sent, again)
+	}
+	background(t, func(ctx context.Context) error {
+		return ticketrail.Work(ctx, client, "quotes", func(context.Context, any, *ticketrail.Task) (any, error) {
+			return nil, ticketrail.Permanent("NO_ROUTE", nil)
+		})
+	})
+	_, err := client.WaitResult(ctx, ticketrail.ByID(sent.ID))
+	if _, ok := errors.AsType[*ticketrail.DeadLetterError](err); !ok {
+		t.Fatalf("expected a dead letter, but got %v", err)
+	}
+	committed, err := client.Commit(ctx, ticketrail.Commit{Enqueue: []ticketrail.Enqueue{{Queue: "quotes", Message: message}}})
+	check(t, err)
+	sent, again = sendTwice()
+	want := ticketrail.First{State: "dead_lettered", DeadLetterQueue: "quotes.dlq", DeadLetterReason: "rejected"}
+	for _, duplicate := range append(committed.Sent, sent, again) {
+		if duplicate.First != want || !duplicate.IsDead() {
+			t.Errorf("expected %+v, but got %+v", want, duplicate)
+		}
 	}
 }
 

@@ -86,12 +86,14 @@ func fileSource(what, path string) func() (string, error) {
 
 // readTLS returns nil if no setting asks for TLS. Its value is the same pointer for as long as the files are the same.
 func (s *clientSettings) readTLS() (*renewable[*tls.Config], error) {
-	caFile := cmp.Or(s.caFile, s.getenv("TICKETRAIL_TLS_CA"))
-	certFile, keyFile := cmp.Or(s.certFile, s.getenv("TICKETRAIL_TLS_CERT")), cmp.Or(s.keyFile, s.getenv("TICKETRAIL_TLS_KEY"))
 	if s.tls != nil {
 		return fixedTLS(s.tls), nil
-	} else if caFile+certFile+keyFile == "" {
-		return nil, nil
+	}
+	caFile, caErr := s.optional(s.caFile, "WithCAFile", "TICKETRAIL_TLS_CA")
+	certFile, certErr := s.optional(s.certFile, "WithCertificate", "TICKETRAIL_TLS_CERT")
+	keyFile, keyErr := s.optional(s.keyFile, "WithCertificate", "TICKETRAIL_TLS_KEY")
+	if err := cmp.Or(caErr, certErr, keyErr); err != nil || caFile+certFile+keyFile == "" {
+		return nil, err
 	}
 	readCA, readCert := fileSource("a CA certificate", caFile), fileSource("a client certificate", certFile)
 	readKey := fileSource("the key of the client certificate", keyFile)

@@ -304,7 +304,7 @@ func TestFollowHintsInTheEnvironment(t *testing.T) {
 		return client.routes.followHints
 	}
 	for value, want := range map[string]any{
-		"": true, "1": true, "True": true, "0": false, "FALSE": false,
+		"1": true, "True": true, "0": false, "FALSE": false,
 		"no": `ticketrail: expected true, false, 1 or 0 in TICKETRAIL_FOLLOW_HINTS, but got "no"`,
 	} {
 		same(t, value, read(value), want)

@@ -95,6 +95,11 @@ func direct(operation Operation, destination string, count int) Outgoing {
 func (h hooks) aroundSend(ctx context.Context, outgoing Outgoing, call func(context.Context, headers) error) error {
 	outgoing.Headers = map[string]string{}
 	isDirect := outgoing.Via == ViaDirect
+	if isDirect {
+		if err := checkNoTransaction(ctx, outgoing.Operation); err != nil {
+			return err
+		}
+	}
 	var run func(context.Context, []SendHook) error
 	run = func(ctx context.Context, hooks []SendHook) error {
 		if len(hooks) == 0 {

@@ -63,7 +63,7 @@ func TestWrongSettingsAreNamed(t *testing.T) {
 		"an address with https://":    {WithAddresses("https://127.0.0.1:1", "http://127.0.0.1:2")},
 		"a CA certificate in the":     {WithCAFile(missing)},
 		"a CA certificate in PEM":     {WithCAFile(text)},
-		"the key of the client":       {WithCertificate(text, "")},
+		"the key of the client":       {WithCertificate(text, "none")},
 		"a client certificate and":    {WithCertificate(text, text)},
 		"a token of printable ASCII":  {WithToken("secret\nsecret")},
 		"a token in the file":         {WithTokenFile(tempFile(t, "\n"))},
@@ -76,10 +76,29 @@ func TestWrongSettingsAreNamed(t *testing.T) {
 	}
 }
 
+func TestAnEmptySettingIsRefused(t *testing.T) {
+	for _, name := range []string{"ADDR", "NAMESPACE", "TOKEN", "TOKEN_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY", "FOLLOW_HINTS"} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv("TICKETRAIL_"+name, "")
+			_, err := NewClient()
+			same(t, "the error", fmt.Sprint(err), "ticketrail: TICKETRAIL_"+name+" is empty; give it a value, or leave it unset")
+		})
+	}
+	for want, option := range map[string]ClientOption{
+		"WithNamespace is empty": WithNamespace(""), "WithToken is empty": WithToken(" "), "WithTokenFile is empty": WithTokenFile(""),
+		"WithCAFile is empty": WithCAFile(""), "WithCertificate is empty": WithCertificate("", ""),
+		"an empty token": WithTokenProvider(func(TokenRequest) (string, error) { return "", nil }),
+	} {
+		if _, err := NewClient(WithoutEnvironment(), option); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("expected an error that says %q, but got %v", want, err)
+		}
+	}
+}
+
 func TestOptionsComeBeforeTheEnvironment(t *testing.T) {
 	for name, value := range map[string]string{
 		"ADDR": "127.0.0.1:1, 127.0.0.1:2", "NAMESPACE": "shop", "TOKEN": "plain", "TOKEN_FILE": tempFile(t, "\ufefffiled\r\n"),
-		"TLS_CA": "", "TLS_CERT": "", "TLS_KEY": "", "FOLLOW_HINTS": "",
+		"TLS_CA": "none", "TLS_CERT": "none", "TLS_KEY": "none", "FOLLOW_HINTS": "true",
 	} {
 		t.Setenv("TICKETRAIL_"+name, value)
 	}
@@ -94,6 +113,7 @@ func TestOptionsComeBeforeTheEnvironment(t *testing.T) {
 	}
 	same(t, "the environment", settings(), []any{2, "shop", "filed"})
 	same(t, "options", settings(WithAddresses("127.0.0.1:1"), WithNamespace("own"), WithToken("own")), []any{1, "own", "own"})
+	same(t, "no token", settings(WithToken("none")), []any{2, "shop", ""})
 	same(t, "neither", settings(WithoutEnvironment(), WithAddresses("127.0.0.1:1")), []any{1, "default", ""})
 }
 

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -60,12 +59,15 @@ func (c *Client) WaitResult(ctx context.Context, message MessageRef) (Payload, e
 		return c.bodies.payload(out.Outcome.GetOutput()), err
 	}
 	letter := out.Message.Message.DeadLetter
-	reason := strings.ToLower(strings.TrimPrefix(letter.Reason.String(), "DEAD_LETTER_REASON_"))
-	dead := &DeadLetterError{ID: out.Message.Message.Id, Reason: reason, Code: letter.Code}
+	dead := &DeadLetterError{ID: out.Message.Message.Id, Reason: deadLetterReason(letter.Reason), Code: letter.Code}
 	if history := out.Message.History; len(history) > 0 {
 		dead.Code, dead.Text = history[len(history)-1].Code, history[len(history)-1].Text
 	}
 	return nil, dead
+}
+
+func deadLetterReason(reason wire.DeadLetterReason) string {
+	return enumName(wire.DeadLetterReason_name, "DEAD_LETTER_REASON_", reason)
 }
 
 // CancelMessage deletes a message, and reports whether there was one. If a worker has it, that is refused with TOO_LATE.

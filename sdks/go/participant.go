@@ -150,7 +150,6 @@ func (p *Participant) Run(ctx context.Context) error {
 		return p.err
 	}
 	settings := p.settings
-	settings.laterStepsFirst = true
 	if inbox, _ := p.inbox.(*PostgresInbox); inbox != nil {
 		// An inbox in memory may have forgotten an undo.
 		settings.answersChecks = true

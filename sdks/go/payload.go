@@ -33,7 +33,7 @@ type payloadCodec struct {
 	codec Codec
 }
 
-// payload returns encoded as a payload that b decodes.
+// payload returns encoded as a payload that b decodes. With a codec it is a copy, so that its address is its own.
 func (b bodies) payload(encoded []byte) Payload {
 	if b.codec == nil || len(encoded) == 0 {
 		return encoded
@@ -53,4 +53,9 @@ func (p Payload) bodies() bodies {
 	return bodies{}
 }
 
-func (p Payload) clone() Payload { return p.bodies().payload(bytes.Clone(p)) }
+func (p Payload) clone() Payload {
+	if b := p.bodies(); b.codec != nil {
+		return b.payload(p)
+	}
+	return bytes.Clone(p)
+}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	ticketrail "github.com/ticketrail/ticketrail/sdks/go"
+	"github.com/ticketrail/ticketrail/sdks/go/ticketrailtest"
 )
 
 // A hold has another key with its codec, so plain JSON would read it as empty.
@@ -85,5 +86,23 @@ sagas: { order: { deadline: 5m, steps: [{ name: hold, queue: hold, undo: void },
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestAHandlerIsTestedWithItsCodec(t *testing.T) {
+	encoded := func(name string) ticketrail.Payload { return fmt.Appendf(nil, `{"hold_name":%q}`, name) }
+	name := func(payload ticketrail.Payload) string {
+		var found hold
+		check(t, payload.Decode(&found))
+		return found.Name
+	}
+	given := &ticketrail.Call{Task: &ticketrail.Task{Progress: encoded("d")}, OwnOutput: encoded("c")}
+	given.Outputs = map[string]ticketrail.Payload{"first": encoded("b")}
+	outcome := ticketrailtest.RunStep(t.Context(), func(_ context.Context, input hold, call *ticketrail.Call) (hold, error) {
+		seen := input.Name + name(call.Outputs["first"]) + name(call.OwnOutput) + name(call.Task.Progress)
+		return hold{seen}, call.Task.ReportProgress(hold{"e"})
+	}, hold{"a"}, given, ticketrail.WithCodec(holdCodec{}))
+	if string(outcome.Output) != string(encoded("abcd")) || name(outcome.Output)+name(outcome.Progress) != "abcde" {
+		t.Errorf("expected the output abcd and the progress e, but got %s, %s and %v", outcome.Output, outcome.Progress, outcome.Err)
 	}
 }

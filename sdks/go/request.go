@@ -67,9 +67,6 @@ func (c *Client) do(ctx context.Context, r *request) error {
 	if err := checkSendable(r.in); err != nil {
 		return err
 	}
-	if r.id != nil {
-		c.warnInTransaction(ctx, r.method)
-	}
 	began := time.Now()
 	t := r.retries
 	if t == nil {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/ticketrail/ticketrail/sdks/go/internal/wire"
@@ -120,7 +119,7 @@ func (c *Client) StartSaga(ctx context.Context, start Start) (Started, error) {
 			return &wire.SagaPartResult{Outcome: &wire.SagaPartResult_Started{Started: out}}, err
 		}
 		part := &wire.CommitRequest{Saga: []*wire.SagaPart{{Change: &wire.SagaPart_Start{Start: in}}}}
-		if result, err = c.starts.send(ctx, start.Definition, wire.MethodStartSaga, part, alone); err != nil {
+		if result, err = c.starts.send(ctx, start.Definition, part, alone); err != nil {
 			return err
 		}
 		if result.GetStarted() == nil {
@@ -234,8 +233,5 @@ func started(response *wire.StartSagaResponse) Started {
 
 // phase returns "" for a phase that this version does not know.
 func phase(value wire.SagaPhase) Phase {
-	if value == wire.SagaPhase_SAGA_PHASE_UNSPECIFIED {
-		return ""
-	}
-	return Phase(strings.ToLower(strings.TrimPrefix(wire.SagaPhase_name[int32(value)], "SAGA_PHASE_")))
+	return Phase(enumName(wire.SagaPhase_name, "SAGA_PHASE_", value))
 }

@@ -3,6 +3,7 @@ package ticketrail
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -52,6 +53,25 @@ type Sent struct {
 	ID string
 	// Duplicate reports that the queue remembered the dedup id, and added nothing. ID is then that of the first message.
 	Duplicate bool
+	// First says what became of the first message, if this one is a duplicate.
+	First First
+}
+
+// IsDead reports that the work will not be done: this is a duplicate of a message that is a dead letter, has expired or was
+// dropped. To free the dedup id of a dead letter, cancel it [ByID].
+func (s Sent) IsDead() bool {
+	return s.First.State == "dead_lettered" || s.First.State == "expired" || s.First.State == "dropped"
+}
+
+// First is the state of the first message with a dedup id, or how it ended.
+type First struct {
+	// State is "delayed", "ready", "blocked", "leased", "acked", "dead_lettered", "expired" or "dropped". It is empty if this
+	// version does not know the state.
+	State string
+	// DeadLetterQueue is where a dead letter is now.
+	DeadLetterQueue string
+	// DeadLetterReason is the Reason of a [DeadLetterError].
+	DeadLetterReason string
 }
 
 // A SendResult says what became of one message of [Client.SendMany].
@@ -104,7 +124,7 @@ func (c *Client) Send(ctx context.Context, queue string, message Message) (sent 
 			err := c.do(ctx, r)
 			return first(out.Results), err
 		}
-		answer, err := c.sends.send(ctx, queue, wire.MethodEnqueue, &wire.EnqueueRequest{Messages: encoded}, alone)
+		answer, err := c.sends.send(ctx, queue, &wire.EnqueueRequest{Messages: encoded}, alone)
 		if err != nil {
 			return err
 		}
@@ -159,7 +179,7 @@ func (c *Client) Publish(ctx context.Context, topic string, event Event) (Publis
 			err := c.do(ctx, r)
 			return first(out.Results), err
 		}
-		if result, err = c.publishes.send(ctx, topic, wire.MethodPublish, &wire.PublishRequest{Events: events}, alone); err != nil {
+		if result, err = c.publishes.send(ctx, topic, &wire.PublishRequest{Events: events}, alone); err != nil {
 			return err
 		}
 		if result.GetPublished() == nil {
@@ -235,7 +255,11 @@ func (e *Event) toWire(ctx context.Context, b bodies) (*wire.NewEvent, error) {
 
 func sendResult(result *wire.EnqueueResult) SendResult {
 	if enqueued := result.GetEnqueued(); enqueued != nil {
-		return SendResult{Sent: Sent{ID: enqueued.MessageId, Duplicate: enqueued.Duplicate}}
+		return SendResult{Sent: Sent{ID: enqueued.MessageId, Duplicate: enqueued.Duplicate, First: First{
+			State:            enumName(wire.FirstState_name, "FIRST_STATE_", enqueued.First.GetState()),
+			DeadLetterQueue:  enqueued.First.GetDeadLetterQueue(),
+			DeadLetterReason: deadLetterReason(enqueued.First.GetDeadLetterReason()),
+		}}}
 	}
 	if refusal := result.GetError(); refusal != nil {
 		return SendResult{Err: fromItem(refusal)}
@@ -269,6 +293,14 @@ func optionalTime(at time.Time) *timestamppb.Timestamp {
 		return nil
 	}
 	return timestamppb.New(at)
+}
+
+// enumName returns the name of a value in lower case, or "" if it is unspecified or unknown to this version.
+func enumName[E ~int32](names map[int32]string, prefix string, value E) string {
+	if value == 0 {
+		return ""
+	}
+	return strings.ToLower(strings.TrimPrefix(names[int32(value)], prefix))
 }
 
 func first[T any](items []*T) *T {

@@ -105,7 +105,7 @@ func (c *Client) initSharing() {
 
 // send sends an item in a shared call, or else with alone. part is a request like those of newRequest, with nothing but the item.
 func (s *sharing[R]) send(
-	ctx context.Context, destination, method string, part proto.Message, alone func(*retries) (R, error),
+	ctx context.Context, destination string, part proto.Message, alone func(*retries) (R, error),
 ) (none R, _ error) {
 	c := s.client
 	t := newRetries(ctx, time.Now(), c.timeout)
@@ -126,7 +126,6 @@ func (s *sharing[R]) send(
 			defer t.onNoRoom()
 			return alone(t)
 		}
-		c.warnInTransaction(ctx, method)
 		result, failed := s.await(call, own)
 		if failed == nil {
 			return result, nil

@@ -50,21 +50,35 @@ type tokens struct {
 }
 
 func (s *clientSettings) readToken() (*tokens, error) {
-	var read func() (string, error)
-	t := &tokens{source: func(TokenRequest) (string, error) { return read() }, logger: s.logger}
-	switch path := cmp.Or(s.tokenFile, s.getenv("TICKETRAIL_TOKEN_FILE")); {
-	case s.tokenProvider != nil:
-		t.source, t.isProvider, t.canChange = s.tokenProvider, true, true
-	case s.token == "" && path != "":
-		info, err := os.Stat(path)
-		read, t.canChange = fileSource("a token", path), err == nil && info.Mode().IsRegular()
-	default:
-		token := cmp.Or(s.token, s.getenv("TICKETRAIL_TOKEN"))
-		read = func() (string, error) { return token, nil }
+	t := &tokens{source: s.tokenProvider, logger: s.logger, isProvider: true, canChange: true}
+	if s.tokenProvider == nil {
+		token, path, err := s.tokenOrFile()
+		if err != nil {
+			return nil, err
+		}
+		read := func() (string, error) { return token, nil }
+		t.isProvider, t.canChange = false, false
+		if path != "" {
+			info, err := os.Stat(path)
+			read, t.canChange = fileSource("a token", path), err == nil && info.Mode().IsRegular()
+		}
+		t.source = func(TokenRequest) (string, error) { return read() }
 	}
 	text, err := t.read(TokenRequest{})
 	t.latest, t.readAt = &bearer{text: text}, time.Now()
 	return t, err
+}
+
+// tokenOrFile reads the variables only if no option has given either.
+func (s *clientSettings) tokenOrFile() (token, path string, _ error) {
+	var tokenErr, pathErr error
+	if s.token != nil || s.tokenFile == nil {
+		token, tokenErr = s.optional(s.token, "WithToken", "TICKETRAIL_TOKEN")
+	}
+	if s.token == nil {
+		path, pathErr = s.optional(s.tokenFile, "WithTokenFile", "TICKETRAIL_TOKEN_FILE")
+	}
+	return token, path, cmp.Or(tokenErr, pathErr)
 }
 
 func (t *tokens) read(request TokenRequest) (string, error) {
@@ -72,6 +86,8 @@ func (t *tokens) read(request TokenRequest) (string, error) {
 	text = strings.TrimSpace(strings.TrimPrefix(text, byteOrderMark))
 	if err == nil && strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
 		err = invalid("expected a token of printable ASCII on one line, but it has other characters")
+	} else if err == nil && text == "" && t.isProvider {
+		err = invalid("the token provider returned an empty token")
 	}
 	return text, err
 }

@@ -102,17 +102,16 @@ type transaction struct {
 	handled   bool // the handler has run
 }
 
-// inTransaction is the key that marks the context of a handler in the inbox's transaction.
+// inTransaction is the key of an *atomic.Bool in the context of a handler in the inbox's transaction. That is true until the
+// handler returns, because a goroutine can keep the context's values for longer.
 type inTransaction struct{}
 
-var warnedOfDirectCall atomic.Bool
-
-// warnInTransaction warns of the first direct call that a handler makes in the inbox's transaction.
-func (c *Client) warnInTransaction(ctx context.Context, method string) {
-	if ctx.Value(inTransaction{}) != nil && !warnedOfDirectCall.Swap(true) {
-		c.log().WarnContext(ctx, "ticketrail: a direct call inside a transaction takes effect even if the transaction rolls back; "+
-			"use client.Outbox(tx), or return a Commit", "method", method)
+// checkNoTransaction refuses a direct call that would outlast a rollback, and be repeated at each rerun.
+func checkNoTransaction(ctx context.Context, operation Operation) error {
+	if isOpen, _ := ctx.Value(inTransaction{}).(*atomic.Bool); isOpen != nil && isOpen.Load() {
+		return invalid("a direct %s inside a transaction would survive its rollback; use client.Outbox(tx), or return a Commit", operation)
 	}
+	return nil
 }
 
 // guarded runs a handler, whose context has a deadline, and makes sure that it leaves the transaction open.
@@ -125,7 +124,10 @@ func (t *transaction) guarded(ctx context.Context, task *Task, handle func(conte
 	if err := t.exec(inboxSilence, openGuardSQL+"; "+saveSettingsSQL); err != nil {
 		return err
 	}
-	err := handle(context.WithValue(ctx, inTransaction{}, true))
+	var isOpen atomic.Bool
+	isOpen.Store(true)
+	defer isOpen.Store(false)
+	err := handle(context.WithValue(ctx, inTransaction{}, &isOpen))
 	t.handled = true
 	if err != nil && (verdictIn(err) != nil || t.ctx.Err() != nil) {
 		return err

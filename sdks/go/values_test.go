@@ -200,35 +200,11 @@ func TestWhatJSONCannotKeepIsRefused(t *testing.T) {
 	}
 }
 
-// lines is a writer that passes on each line of a log.
-type lines chan string
-
-func (l lines) Write(line []byte) (int, error) {
-	l <- string(line)
-	return len(line), nil
-}
-
-func TestAPlainMessageIsAckedWithoutAResultThatJSONWouldChange(t *testing.T) {
-	ctx, server, _ := start(t, valueDefinitions)
-	values := map[string]any{"no exported field": hidden{7}, "not UTF-8": map[string]any{"total": 5, "name": "M\xfcller"}}
-	logged := make(lines, 64)
-	client := server.Client(ticketrail.WithLogger(slog.New(slog.NewTextHandler(logged, &slog.HandlerOptions{Level: slog.LevelWarn}))))
-	handler := func(_ context.Context, cause string, _ *ticketrail.Task) (any, error) {
-		return ticketrail.Result{Output: values[cause], Commit: ticketrail.Commit{Enqueue: []ticketrail.Enqueue{{Queue: "body"}}}}, nil
-	}
-	background(t, func(ctx context.Context) error { return ticketrail.Work(ctx, client, "result", handler) })
-	for cause := range values {
-		sent, err := client.Send(ctx, "result", ticketrail.Message{Body: cause})
-		check(t, err)
-		if result, err := client.WaitResult(ctx, ticketrail.ByID(sent.ID)); len(result) != 0 || err != nil {
-			t.Errorf("expected an ack without a result, but got %q and %v", result, err)
+func TestAResultThatJSONWouldChangeFailsAPlainMessage(t *testing.T) {
+	for cause, value := range map[string]any{"no exported field": hidden{7}, "not UTF-8": map[string]any{"name": "M\xfcller"}} {
+		outcome := ticketrailtest.Run(t.Context(), func(context.Context, any, *ticketrail.Task) (any, error) { return value, nil }, 1, nil)
+		if outcome.Verdict != ticketrailtest.Permanent || outcome.Code != "OUTPUT" || !strings.Contains(outcome.Text, cause) {
+			t.Errorf("expected a dead letter with OUTPUT that says %q, but got %+v", cause, outcome)
 		}
-		line := next(ctx, t, logged)
-		if !strings.Contains(line, `acked without its output" message_id=`+sent.ID) || !strings.Contains(line, cause) {
-			t.Errorf("expected a warning that names %s and says %q, but got %s", sent.ID, cause, line)
-		}
-	}
-	if counts, err := client.QueueCounts(ctx, "body"); counts != (ticketrail.Counts{Ready: 2}) || err != nil {
-		t.Errorf("expected the messages of both commits, but got %+v and %v", counts, err)
 	}
 }

@@ -3,7 +3,6 @@ package ticketrail
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"reflect"
 	"runtime/debug"
@@ -178,10 +177,7 @@ func invoke[T, O any](
 		return outcome{}, afterWork("OUTPUT", err, task.Saga != nil)
 	}
 	var done outcome
-	if done.output, err = client.bodies.encodeOutput(result.Output); errors.Is(err, errLossy) && task.Saga == nil {
-		// A handler may pass on what its last call has returned. Outside a saga, no later step needs that.
-		client.log().WarnContext(ctx, "ticketrail: a message is acked without its output", "message_id", task.ID, "error", err)
-	} else if err != nil {
+	if done.output, err = client.bodies.encodeOutput(result.Output); err != nil {
 		return outcome{}, afterWork("OUTPUT", err, task.Saga != nil)
 	}
 	if len(done.output) > maxOutputBytes {

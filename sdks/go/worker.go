@@ -43,7 +43,6 @@ type workerSettings struct {
 	name                  string
 	listener              func(WorkerState)
 	marks                 bool // the worker writes processed markers
-	laterStepsFirst       bool
 	answersChecks         bool
 	markerRetention       *time.Duration
 	isolation             sql.IsolationLevel
@@ -289,7 +288,7 @@ func (w *worker) newReceive(messages int) *request {
 	in := &wire.ReceiveRequest{
 		RequestId: newRequestID(), Namespace: w.client.namespace, Queue: w.queues[0], MoreQueues: w.queues[1:],
 		MaxMessages: uint32(messages), Lease: optionalDuration(w.lease), Worker: w.name,
-		LaterStepsFirst: w.laterStepsFirst, AnswersChecks: w.answersChecks,
+		AnswersChecks: w.answersChecks,
 	}
 	wait := receiveWait
 	if w.client.routes.token.canChange && !w.admission.admitted {

@@ -46,7 +46,7 @@ func newWorkerNode(t *testing.T, refuse func(proto.Message) error, deliveries ..
 	n := &workerNode{t: t, refuseItem: func(proto.Message) string { return "" }}
 	n.client = clientOf(t, mockNode(t, methods{
 		wire.MethodReceive: answer(func(ctx context.Context, in *wire.ReceiveRequest) (proto.Message, error) {
-			fmt.Fprintln(n, "receive from", in.Queue, in.MoreQueues, "later steps first:", in.LaterStepsFirst, "asks for", in.MaxMessages)
+			fmt.Fprintln(n, "receive from", in.Queue, in.MoreQueues, "asks for", in.MaxMessages)
 			n.mu.Lock()
 			given := deliveries[:min(len(deliveries), int(in.MaxMessages))]
 			deliveries = deliveries[len(given):]
@@ -270,7 +270,7 @@ func TestAHeldKeyRestsASlotOnlyIfEverythingIsDown(t *testing.T) {
 		[]int{0, 2, 0, 0, 1})
 }
 
-func TestOnlyAParticipantAsksForLaterStepsFirst(t *testing.T) {
+func TestAParticipantReceivesFromAllItsQueuesAtOnce(t *testing.T) {
 	n := newWorkerNode(t, refuseNothing)
 	n.work(n.hang)
 	p, nothing := NewParticipant(n.client, NewMemoryInbox()), func(context.Context, string, *Call) (any, error) { return nil, nil }
@@ -280,8 +280,8 @@ func TestOnlyAParticipantAsksForLaterStepsFirst(t *testing.T) {
 	ended := make(chan error)
 	go func() { ended <- p.Run(t.Context()) }()
 	t.Cleanup(func() { same(t, "the participant's error", <-ended, nil) })
-	n.await("receive from charge [refund ship] later steps first: true", 1)
-	n.await("receive from orders [] later steps first: false", 1)
+	n.await("receive from charge [refund ship] asks for", 1)
+	n.await("receive from orders [] asks for", 1)
 }
 
 func stepDelivery(counted bool, lease time.Duration) *wire.Delivery {

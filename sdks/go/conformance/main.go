@@ -227,7 +227,12 @@ func (d *driver) run(line json.RawMessage) (object, error) {
 	case "connect":
 		options := []ticketrail.ClientOption{
 			ticketrail.WithAddresses(c.Addresses...), ticketrail.WithNamespace(c.Namespace),
-			ticketrail.WithToken(c.Token), ticketrail.WithCAFile(c.CAFile),
+		}
+		if c.Token != "" {
+			options = append(options, ticketrail.WithToken(c.Token))
+		}
+		if c.CAFile != "" {
+			options = append(options, ticketrail.WithCAFile(c.CAFile))
 		}
 		if c.TimeoutMS != nil {
 			options = append(options, ticketrail.WithCallTimeout(millis(*c.TimeoutMS)))

@@ -48,6 +48,7 @@ func TestThePostgresInbox(t *testing.T) {
 
 	server.Apply("sagas: { order: { deadline: 5m, steps: [{ name: s, queue: s, retry: { max_attempts: 1 } }] } }")
 	client := server.Client(ticketrail.WithLogger(slog.New(slog.DiscardHandler)))
+	kept := make(chan context.Context, 1)
 	p := ticketrail.NewParticipant(client, inbox, ticketrail.WithTimeout(3*time.Second))
 	ticketrail.StepTx(p, "s", func(ctx context.Context, what string, _ *ticketrail.Call, tx *sql.Tx) (any, error) {
 		_, err := tx.ExecContext(ctx, "INSERT INTO effects VALUES ($1, current_setting('synchronous_commit'))", what)
@@ -60,6 +61,9 @@ func TestThePostgresInbox(t *testing.T) {
 			_, err = tx.QueryContext(ctx, "SELECT generate_series(1, 10)")
 		case "declines":
 			err = errors.New("the bank declines")
+		case "sends":
+			kept <- context.WithoutCancel(ctx)
+			_, err = client.Send(ctx, "direct", ticketrail.Message{})
 		case "panics":
 			panic("a bug")
 		case "hangs":
@@ -77,6 +81,7 @@ func TestThePostgresInbox(t *testing.T) {
 		{"é", "succeeds", "completed"}, {"€", "succeeds", "completed"}, {"1", "fails", "22012"},
 		{"2", "swallows", "ROLLED_BACK"}, {"3", "panics", "PANIC"}, {"4", "hangs", "TIMEOUT"},
 		{"5", "leaves rows open", "closes its sql.Rows"}, {"€6", "declines", "the bank declines"},
+		{"7", "sends", "a direct send inside a transaction"},
 	}
 	for _, order := range orders {
 		_, err := client.StartSaga(ctx, ticketrail.Start{Definition: "order", ID: order[0], Input: order[1]})
@@ -86,6 +91,11 @@ func TestThePostgresInbox(t *testing.T) {
 		if shown := server.Rail("saga", "show", "order", order[0]); !strings.Contains(shown, order[2]) {
 			t.Errorf("expected %s for a handler that %s, but got:\n%s", order[2], order[1], shown)
 		}
+	}
+	_, err = client.Send(<-kept, "direct", ticketrail.Message{})
+	check(t, err)
+	if counts, err := client.QueueCounts(ctx, "direct"); counts.Ready != 1 || err != nil {
+		t.Errorf("expected only the message from after the transaction, but got %+v and %v", counts, err)
 	}
 	expect("SELECT string_agg(what || ' ' || durable, ', ') FROM effects", "succeeds on, succeeds on")
 	expect(`SELECT string_agg(state, ' ') FROM ticketrail_inbox

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"time"
 
 	ticketrail "github.com/ticketrail/ticketrail/sdks/go"
@@ -50,14 +51,24 @@ type Outcome struct {
 }
 
 // Run calls a handler of [ticketrail.Work] once, as a worker would. The body is encoded, and decoded for the handler. The task
-// may be nil; an empty ID, Queue or ReceiveCount gets a default.
+// may be nil; an empty ID, Queue or ReceiveCount gets a default. If your client has a codec, pass [ticketrail.WithCodec]; other
+// options have no effect here.
 func Run[T, O any](
 	ctx context.Context, handler func(context.Context, T, *ticketrail.Task) (O, error), body any, task *ticketrail.Task,
+	options ...ticketrail.ClientOption,
 ) Outcome {
 	filled := *cmp.Or(task, &ticketrail.Task{Priority: 4})
 	filled.ID, filled.Queue = cmp.Or(filled.ID, "1.1.m1.1"), cmp.Or(filled.Queue, "test")
 	filled.ReceiveCount = cmp.Or(filled.ReceiveCount, 1)
-	judged, err := bridge.Judge(ctx, body, &filled, func(decode func(any) error) (any, error) {
+	filled.Progress = bridge.Payload(options, filled.Progress)
+	if filled.Saga != nil {
+		filled.Saga = new(*filled.Saga)
+		filled.Saga.Outputs = maps.Clone(filled.Saga.Outputs)
+		for step, output := range filled.Saga.Outputs {
+			filled.Saga.Outputs[step] = bridge.Payload(options, output)
+		}
+	}
+	judged, err := bridge.Judge(ctx, options, body, &filled, func(decode func(any) error) (any, error) {
 		var decoded T
 		if err := decode(&decoded); err != nil {
 			return nil, err
@@ -65,9 +76,9 @@ func Run[T, O any](
 		return handler(ctx, decoded, &filled)
 	})
 	verdict := judged.Verdict
-	outcome := Outcome{Verdict: Ack, Output: verdict.GetAck().GetOutput(), Commit: judged.Commit.(ticketrail.Commit), Err: err}
+	outcome := Outcome{Verdict: Ack, Commit: judged.Commit.(ticketrail.Commit), Err: err}
 	outcome.StackTrace = cmp.Or(verdict.GetRetry().GetStackTrace(), verdict.GetReject().GetStackTrace())
-	outcome.Progress = judged.Progress
+	outcome.Output, outcome.Progress = bridge.Payload(options, verdict.GetAck().GetOutput()), bridge.Payload(options, judged.Progress)
 	if retry := verdict.GetRetry(); retry != nil {
 		outcome.Verdict, outcome.Code, outcome.Text, outcome.Delay = Retry, retry.Code, retry.Text, retry.Delay.AsDuration()
 	} else if held := verdict.GetUnavailable(); held != nil {
@@ -85,6 +96,7 @@ func Run[T, O any](
 // empty names and keys, and an epoch of 0, get defaults.
 func RunStep[T, O any](
 	ctx context.Context, handler func(context.Context, T, *ticketrail.Call) (O, error), input any, call *ticketrail.Call,
+	options ...ticketrail.ClientOption,
 ) Outcome {
 	c := *cmp.Or(call, &ticketrail.Call{})
 	c.Definition, c.SagaID, c.Step = cmp.Or(c.Definition, "test"), cmp.Or(c.SagaID, "1"), cmp.Or(c.Step, "step")
@@ -99,7 +111,7 @@ func RunStep[T, O any](
 	task := *cmp.Or(c.Task, &ticketrail.Task{Priority: 4})
 	task.Saga = &c.SagaStep
 	return Run(ctx, func(ctx context.Context, input T, task *ticketrail.Task) (O, error) {
-		c.Task = task
+		c.Task, c.SagaStep, c.OwnOutput = task, *task.Saga, bridge.Payload(options, c.OwnOutput)
 		return handler(ctx, input, &c)
-	}, input, &task)
+	}, input, &task, options...)
 }

@@ -32,7 +32,7 @@ func TestRunJudgesAsAWorkerDoes(t *testing.T) {
 		{"permanent|OUTPUT|0s||0", 1, map[string]any{"a": []any{struct{ R *ticketrail.Result }{&ticketrail.Result{}}}}},
 		{"permanent|OUTPUT|0s||0", 1, cycle},
 		{"retry|BUSY|0s||0", 1, ticketrail.Result{Output: ticketrail.Retry("BUSY", nil), Commit: commit}},
-		{"ack||0s||0", 1, []error{errors.New("no")}},
+		{"permanent|OUTPUT|0s||0", 1, []error{errors.New("no")}},
 		{"permanent|COMMIT|0s||0", 1, &ticketrail.Result{Commit: unsendable}},
 		{"permanent|DECODE|0s||0", "one", nil},
 		{"permanent|OUTPUT|0s||0", 1, strings.Repeat("x", 70_000)},

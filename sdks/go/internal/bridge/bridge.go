@@ -8,10 +8,13 @@ import (
 )
 
 // Judge sends body through the encoding, and calls handler as a worker would. The handler first decodes its parameter with the
-// function that it is given. task is a *ticketrail.Task. The package ticketrail sets Judge.
+// function that it is given. options is a []ticketrail.ClientOption, and task a *ticketrail.Task. The package ticketrail sets Judge.
 var Judge func(
-	ctx context.Context, body, task any, handler func(decode func(target any) error) (any, error),
+	ctx context.Context, options, body, task any, handler func(decode func(target any) error) (any, error),
 ) (Judgement, error)
+
+// Payload returns a ticketrail.Payload that is decoded with the codec among the options.
+var Payload func(options any, encoded []byte) []byte
 
 // ForTests is the ticketrail.ClientOption for the client of a server whose clock can skip time.
 var ForTests any
