@@ -6,7 +6,7 @@ import pytest
 
 import ticketrail_client
 from support import ROOT
-from ticketrail_client import Client, Commit, MemoryInbox, Message, RefusedError, Sent, UnavailableError
+from ticketrail_client import Client, Commit, First, MemoryInbox, Message, PermanentError, RefusedError, Sent, UnavailableError
 from ticketrail_client.postgres import SCHEMA
 from ticketrail_client.testing import Server
 
@@ -47,7 +47,7 @@ import ticketrail_client.postgres
         ("rail:1", {"token": "secret\n"}, "a token of visible"),
         ("rail:1", {"token_file": "/nowhere/token"}, "a token in"),
         ("rail:1", {"ca_file": "/nowhere/ca.pem"}, "CA certificates in"),
-        ("rail:1", {"cert_file": "cert.pem", "key_file": ""}, "a client certificate together"),
+        ("rail:1", {"cert_file": "cert.pem", "key_file": "none"}, "a client certificate together"),
         ("rail:1", {"timeout": 301}, "a timeout of"),
     ],
 )
@@ -55,6 +55,55 @@ def test_bad_settings_are_refused_at_once(addresses, options, says):
     with pytest.raises(ValueError, match=f"^expected {says}.*, but ") as raised:
         Client(addresses, **options)
     assert "secret" not in str(raised.value)
+
+
+@pytest.mark.parametrize("name", ["ADDR", "NAMESPACE", "TOKEN", "TOKEN_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY", "FOLLOW_HINTS"])
+def test_an_empty_variable_is_refused(monkeypatch: pytest.MonkeyPatch, server: Server, name: str) -> None:
+    monkeypatch.setenv(f"TICKETRAIL_{name}", "")
+    with pytest.raises(ValueError, match=f"^TICKETRAIL_{name} is empty"):
+        Client()
+    assert server.client()._core.settings.token.get() == ""
+
+
+@pytest.mark.parametrize("keyword", ["namespace", "token", "token_file", "ca_file", "cert_file", "key_file"])
+def test_an_empty_setting_is_refused(keyword: str) -> None:
+    with pytest.raises(ValueError, match=f"^{keyword} is empty"):
+        Client(**{keyword: ""})
+
+
+def test_none_turns_a_token_and_tls_off(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("TOKEN_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY"):
+        monkeypatch.setenv(f"TICKETRAIL_{name}", "none")
+    monkeypatch.setenv("TICKETRAIL_TOKEN", "inherited")
+    settings = Client("rail:1", token="none")._core.settings
+    assert (settings.token.get(), settings.tls) == ("", None)
+
+
+def test_an_empty_id_is_refused(client: Client) -> None:
+    for keyword, call in [
+        ("dedup_id", lambda empty: client.queue("q").send(1, **empty)),
+        ("group", lambda empty: Commit().enqueue("q", 1, **empty)),
+        ("id", lambda empty: client.topic("t").publish(1, **empty)),
+        ("aggregate_id", lambda empty: client.topic("t").publish(1, **empty)),
+        ("time_zone", lambda empty: client.schedule("s").put("@daily", 1, queue="q", **empty)),
+    ]:
+        with pytest.raises(ValueError, match=f"^`{keyword}` is empty"):
+            call({keyword: ""})
+
+
+def test_a_duplicate_says_what_became_of_the_first_message(server: Server, client: Client, name: str) -> None:
+    def reject(body: object) -> None:
+        raise PermanentError("NO")
+
+    server.apply(f"queues: {{ {name}: {{ outcome_retention: 1h }} }}")
+    queue = client.queue(name)
+    sent, again = queue.send(1, dedup_id="a"), queue.send(1, dedup_id="a")
+    assert (sent.first, sent.is_dead, again.first, again.is_dead) == (None, False, First(state="ready"), False)
+    with queue.worker(reject):
+        queue.result(sent.id)
+    dead = First(state="dead_lettered", dead_letter_queue=f"{name}.dlq", dead_letter_reason="rejected")
+    for duplicate in (queue.send(1, dedup_id="a"), *queue.send_many([Message(1, dedup_id="a")])):
+        assert (duplicate.first, duplicate.is_dead) == (dead, True)
 
 
 def test_settings_come_from_the_environment(monkeypatch, tmp_path):
@@ -103,7 +152,7 @@ def test_the_error_for_an_unreachable_cluster_names_every_address(dead_address):
 def test_refusals_have_their_reason(server, client, name):
     server.apply(f"queues: {{ {name}: {{ max_depth: 1 }} }}")
     results = client.queue(name).send_many([Message(1, dedup_id="a"), Message(2, dedup_id="a"), 3])
-    assert results[1] == Sent(id=results[0].id, duplicate=True)
+    assert results[1] == Sent(id=results[0].id, duplicate=True, first=First(state="ready"))
     assert (results[2].reason, results[2].metadata["bound"]) == ("QUEUE_FULL", "max_depth")
     with pytest.raises(RefusedError) as raised:
         client.queue(name).send(1, group="g" * 257)

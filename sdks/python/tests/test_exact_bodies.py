@@ -8,7 +8,7 @@ from decimal import Decimal
 import pytest
 from pydantic import BaseModel, SecretStr
 
-from ticketrail_client import Commit, PermanentError, _bodies
+from ticketrail_client import Call, Commit, Output, PermanentError, _bodies
 from ticketrail_client.testing import run_handler
 
 
@@ -91,9 +91,41 @@ class Shouting:
 def test_a_codec_replaces_json_in_commits_too():
     codec = Shouting()
     assert _bodies.decoder(str, codec)(*_bodies.encode("tea", codec)) == "tea"
-    assert Commit(codec).enqueue("next", "tea")._request("shop", codec).enqueue[0].message.body == b"TEA"
-    with pytest.raises(TypeError, match=r"Commit\(codec\)"):
-        Commit().enqueue("next", "tea")._request("shop", codec)
+    commit = Commit().enqueue("next", "a").publish("news", "b", content_type="text/own").start("order", "1", "c")
+    request = commit.cancel("order", "2").signal("order", "1", "paid", "d")._request("shop", codec)
+    message, event, start = request.enqueue[0].message, request.publish[0].event, request.saga[0].start
+    assert [message.body, event.body, start.input, request.saga[2].complete.output] == [b"A", b"B", b"C", b"D"]
+    assert [message.content_type, event.content_type, start.content_type] == ["text/x-loud", "text/own", "text/x-loud"]
+    assert Commit(codec).enqueue("next", "tea")._request("shop", None).enqueue[0].message.body == b"TEA"
+
+
+def test_a_commit_keeps_each_value_as_it_was_added() -> None:
+    commit, body = Commit(), {"lines": [1]}
+    commit.enqueue("next", body)
+    body["lines"].append(2)
+    commit.enqueue("next", body)
+    assert [change.body for change in run_handler(lambda _: commit, 1).commit] == [{"lines": [1]}, {"lines": [1, 2]}]
+
+
+def test_a_handler_is_tested_with_its_codec() -> None:
+    class Reversing:
+        content_type = "text/x-reversed"
+
+        def encode(self, value: str) -> bytes:
+            return value[::-1].encode()
+
+        def decode(self, body: bytes, kind: object) -> str:
+            return body.decode()[::-1]
+
+    def undo(input: str, call: Call) -> Output:
+        call.task.report_progress("ij")
+        seen = input + call.output("first") + call.own_output() + call.task.earlier_progress()
+        return Output(f"{seen} {call.task.content_type}", Commit().enqueue("next", "kl").enqueue("next", b"mn"))
+
+    given = {"outputs": {"first": "cd"}, "own_output": "ef", "earlier_progress": "gh"}
+    handled = run_handler(undo, "ab", codec=Reversing(), step="second", undo=True, **given)
+    assert (handled.output, handled.progress) == ("abcdefgh text/x-reversed", "ij")
+    assert [change.body for change in handled.commit] == ["kl", "nm"]
 
 
 def test_a_codec_decodes_the_outputs_of_a_saga(server, name):

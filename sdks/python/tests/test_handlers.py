@@ -50,15 +50,30 @@ def test_an_output_that_is_not_json_ends_the_message():
 
 
 @pytest.mark.parametrize(
-    ("add", "kind"),
+    "commit",
     [
-        (lambda: Commit().enqueue("next", object()), TypeError),
-        (lambda: Commit().publish("news", float("nan")), ValueError),
-        (lambda: Commit().start("order", "o-1", object()), TypeError),
-        (lambda: Commit().signal("order", "o-1", "paid", object()), TypeError),
+        Commit().enqueue("next", object()),
+        Commit().publish("news", float("nan")),
+        Commit().start("order", "o-1", (line for line in "ab")),
+        Commit().signal("order", "o-1", "paid", object()),
     ],
 )
-def test_a_commit_that_cannot_be_encoded_is_final_except_in_a_saga(add, kind, caplog):
+def test_a_commit_that_cannot_be_encoded_is_final_except_in_a_saga(commit: Commit, caplog: pytest.LogCaptureFixture) -> None:
+    ends = [run_handler(lambda _: commit, 1), run_handler(lambda _: commit, 1, step="pay")]
+    assert [(end.verdict, end.code) for end in ends] == [("permanent", "COMMIT"), ("retry", "COMMIT")]
+    assert [record.levelname for record in caplog.records] == ["WARNING"] * 2
+
+
+@pytest.mark.parametrize(
+    ("add", "kind"),
+    [
+        (lambda: Commit().enqueue("next", 1, dedup="o-1"), TypeError),
+        (lambda: Commit().publish("news", 1, id=""), ValueError),
+        (lambda: Commit().start("order", "o-1", 1, priority=10), ValueError),
+        (lambda: Commit().signal("order", 1, "paid"), TypeError),
+    ],
+)
+def test_a_commit_with_a_bad_option_is_final_except_in_a_saga(add, kind, caplog):
     def wraps(body):
         try:
             add()

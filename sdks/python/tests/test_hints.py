@@ -226,7 +226,7 @@ def test_the_setting(monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setenv("TICKETRAIL_FOLLOW_HINTS", text)
         return ClientSettings(None, options).follow_hints
 
-    assert [read(text) for text in ("", "1", "True", "0", "FALSE")] == [True, True, True, False, False]
+    assert [read(text) for text in ("1", "True", "0", "FALSE")] == [True, True, False, False]
     assert read("false", follow_hints=True)
     with pytest.raises(ValueError, match="expected true, false, 1 or 0 in TICKETRAIL_FOLLOW_HINTS, but got 'no'"):
         read("no")

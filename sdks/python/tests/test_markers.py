@@ -1,5 +1,6 @@
 import asyncio
 import contextlib
+import contextvars
 from datetime import timedelta
 
 import psycopg
@@ -27,6 +28,21 @@ def test_a_handler_and_its_outbox_commit_with_the_marker(
     assert column(rail_database_url, "SELECT aggregate FROM ticketrail_outbox") == ["attempt 2"]
     (key,) = column(rail_database_url, "SELECT key FROM ticketrail_inbox WHERE state = 'done'")
     assert key.startswith(f"|default|{name}|{sent.id}|")
+
+
+def test_a_direct_call_in_the_transaction_is_refused(server: Server, client: Client, rail_database_url: str, name: str) -> None:
+    direct, contexts = client.queue(f"{name}.direct"), []
+
+    def handle(body: object, task: Task, db: psycopg.Connection) -> None:
+        contexts.append(contextvars.copy_context())
+        direct.send("inside")
+
+    server.apply(f"queues: {{ {name}: {{ outcome_retention: 1h, max_attempts: 1 }} }}")
+    with contextlib.closing(PostgresInbox(rail_database_url)) as inbox, client.queue(name).worker(handle, inbox=inbox):
+        result = client.queue(name).result(client.queue(name).send(1).id)
+    assert "a direct send inside a transaction" in result.failure.text
+    contexts[0].run(direct.send, "afterwards")
+    assert direct.counts().ready == 1
 
 
 def test_a_step_in_the_transaction_gets_no_earlier_progress(

@@ -83,14 +83,14 @@ def node(monkeypatch: pytest.MonkeyPatch, dead_address: str) -> Iterator[Node]:
     node.client.close()
 
 
-def test_only_a_participant_asks_for_later_steps_first(node: Node) -> None:
+def test_a_participant_receives_from_all_its_queues_at_once(node: Node) -> None:
     participant = node.client.participant(MemoryInbox())
     participant.step("charge")(lambda _: None)
     participant.undo("refund")(lambda _: None)
     with participant, node.client.queue("q").worker(node.handle):
         until(lambda: len(node.receives) == 2)
-    asked = {(each.queue, *each.more_queues, each.later_steps_first) for each in node.receives}
-    assert asked == {("charge", "refund", True), ("q", False)}
+    asked = {(each.queue, *each.more_queues) for each in node.receives}
+    assert asked == {("charge", "refund"), ("q",)}
 
 
 def test_a_check_gives_back_its_django_connection(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -53,20 +53,19 @@ def test_a_stored_commit_keeps_fields_of_later_versions():
 
 def test_a_step_that_returns_when_it_is_told_to_stop_runs_again(server, client, name):
     define(server, name)
-    participant, told = client.participant(MemoryInbox(), timeout=1, concurrency=1), []
+    participant, calls = client.participant(MemoryInbox(), timeout=1, concurrency=1), []
 
     @participant.step(name)
     def slow_at_first(input, call):
-        if told:
-            return "whole"
-        told.append(call.task.wait_for_stop(30))
-        return "unfinished"
+        is_stopped = call.task.wait_for_stop(0 if calls else 30)
+        calls.append(is_stopped)
+        return "unfinished" if is_stopped else "whole"
 
     with participant:
         client.saga(name).start("1", {})
         client.saga(name).signal("1", "b")
         assert client.saga(name).wait("1").output("a") == "whole"
-    assert told == [True]
+    assert (calls, stats(server, name)["failed"]) == ([True, False], 1)
 
 
 def test_a_transaction_commits_with_its_record_or_not_at_all(server, inbox, conninfo, name):

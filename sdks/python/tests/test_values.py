@@ -97,7 +97,7 @@ def test_what_json_would_change_is_refused(mapper: str, value: object, dead_addr
         lambda value: client.saga("s").start("1", value),
         lambda value: client.saga("s").signal("1", "a", value),
         lambda value: client.schedule("s").put("@daily", value, queue="q"),
-        lambda value: Commit().enqueue("q", value),
+        lambda value: client.commit(Commit().enqueue("q", value)),
     ):
         with pytest.raises((TypeError, ValueError)):
             write(holder)

@@ -28,6 +28,8 @@ from ._participant import AsyncParticipant, Participant
 from ._results import (
     Cancelled,
     Failure,
+    First,
+    FirstState,
     MessageResult,
     Phase,
     Published,
@@ -71,6 +73,8 @@ __all__ = [
     "EventHeader",
     "EventOptions",
     "Failure",
+    "First",
+    "FirstState",
     "Hook",
     "Inbox",
     "MemoryInbox",

@@ -7,9 +7,20 @@ from typing import Any
 from . import _pb, _sharing, _texts
 from ._core import Attempts, Core
 from ._errors import RefusedError, item_error
-from ._results import Cancelled, Published, SagaFailure, SagaInfo, Sent, Started, phase, with_codec
+from ._results import Cancelled, First, FirstState, Published, SagaFailure, SagaInfo, Sent, Started, phase, with_codec
 
 _LONGEST_HOLD = 30
+_STATES: dict[int, FirstState] = {
+    1: "delayed",
+    2: "ready",
+    3: "blocked",
+    4: "leased",
+    5: "acked",
+    6: "dead_lettered",
+    7: "expired",
+    8: "dropped",
+}
+DEAD_LETTER_REASONS = {1: "attempts", 2: "rejected", 3: "expired", 4: "group", 5: "held"}
 
 
 def refusal(reply: Any) -> RefusedError | None:
@@ -17,8 +28,14 @@ def refusal(reply: Any) -> RefusedError | None:
     return item_error(reply.results[0].error) if reply.results[0].HasField("error") else None
 
 
+def _first(first: _pb.FirstMessage) -> First:
+    state, reason = _STATES.get(first.state, "unknown"), DEAD_LETTER_REASONS.get(first.dead_letter_reason, "")
+    return First(state=state, dead_letter_queue=first.dead_letter_queue, dead_letter_reason=reason)
+
+
 def _sent(enqueued: _pb.Enqueued) -> Sent:
-    return Sent(id=enqueued.message_id, duplicate=enqueued.duplicate)
+    first = _first(enqueued.first) if enqueued.duplicate else None
+    return Sent(id=enqueued.message_id, duplicate=enqueued.duplicate, first=first)
 
 
 async def send(core: Core, queue: str, message: _pb.NewMessage) -> Sent:

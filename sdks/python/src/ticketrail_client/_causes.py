@@ -11,7 +11,7 @@ _COMMIT_MARK = "_ticketrail_commit"
 
 
 def blame_commit(error: Exception) -> None:
-    """Marks the error as that of a change that cannot be encoded. It keeps its type, which a codec may have chosen."""
+    """Marks the error as that of a change that cannot be encoded. It keeps its type, so that a handler can catch it."""
     vars(error)[_COMMIT_MARK] = True
 
 

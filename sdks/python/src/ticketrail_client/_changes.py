@@ -1,5 +1,6 @@
-"""What is sent: messages, events, changes of sagas, and commits of them. All are encoded at once, on the caller's thread."""
+"""What is sent: messages, events, changes of sagas, and commits of them. All are encoded on the caller's thread."""
 
+import copy
 import functools
 from collections.abc import Callable, Mapping, MutableMapping, Sequence
 from datetime import datetime, timedelta
@@ -200,17 +201,32 @@ def _encodes[**P](add: Callable[P, Commit]) -> Callable[P, Commit]:
     return marking
 
 
+def _snapshot(value: object) -> object:
+    """A commit is encoded later, when the caller may have changed a value to use it for the next change."""
+    if isinstance(value, memoryview):
+        return bytes(value)
+    try:
+        return copy.deepcopy(value)
+    except Exception:
+        # A codec may be able to encode what cannot be copied, such as an object with a lock.
+        return value
+
+
 class Commit:
     """Changes that take effect together or not at all. Give it to `Client.commit`, or return it from a handler.
 
-    Each method adds a change and returns the commit. If the client has a codec, give the commit the same.
-    A method raises if its change cannot be encoded. If that error leaves a handler, the message fails with the code `COMMIT`,
-    and the handler does not run again.
+    Each method adds a change and returns the commit. Its values are copied then, and encoded when the commit is sent: with the
+    client's codec, unless you give it another. If a handler's commit has a bad option or a value that cannot be encoded, the
+    message fails with the code `COMMIT`, and the handler does not run again.
     """
 
     def __init__(self, codec: Codec | None = None) -> None:
         self._codec = codec
+        # The changes without their values. Each of these lists has one value for each change of its kind.
         self._parts = _pb.CommitRequest()
+        self._bodies: list[object] = []
+        self._events: list[object] = []
+        self._of_sagas: list[object] = []
         # The spans that the caller has named in headers.
         self._named_spans: set[str] = set()
 
@@ -218,38 +234,42 @@ class Commit:
     def enqueue(self, queue: str, body: object, **options: Unpack[MessageOptions]) -> Commit:
         """Sends a message, as `Queue.send` does."""
         _texts.require(queue=queue)
-        self._parts.enqueue.append(_pb.Enqueue(queue=queue, message=message(body, options, self._codec)))
+        self._parts.enqueue.append(_pb.Enqueue(queue=queue, message=message(b"", options, None)))
+        self._bodies.append(_snapshot(body))
         return self._note_span(options.get("headers"))
 
     @_encodes
     def publish(self, topic: str, body: object, **options: Unpack[EventOptions]) -> Commit:
         """Publishes an event, as `Topic.publish` does."""
         _texts.require(topic=topic)
-        self._parts.publish.append(_pb.Publish(topic=topic, event=event(body, options, self._codec)))
+        self._parts.publish.append(_pb.Publish(topic=topic, event=event(b"", options, None)))
+        self._events.append(_snapshot(body))
         return self._note_span(options.get("headers"))
 
     @_encodes
     def start(self, definition: str, id: str, input: object, **options: Unpack[StartOptions]) -> Commit:
         """Starts a saga, as `Saga.start` does."""
-        self._parts.saga.append(_pb.SagaPart(start=start(saga_key(definition, id), input, options, self._codec)))
+        self._add_saga(_pb.SagaPart(start=start(saga_key(definition, id), b"", options, None)), input)
         return self._note_span(options.get("headers"))
 
     @_encodes
     def signal(self, definition: str, id: str, step: str, output: object = None) -> Commit:
         """Completes a step that no worker has, as `Saga.signal` does."""
-        self._parts.saga.append(_pb.SagaPart(complete=signal(saga_key(definition, id), step, output, self._codec)))
-        return self
+        return self._add_saga(_pb.SagaPart(complete=signal(saga_key(definition, id), step, None, None)), output)
 
     @_encodes
     def signal_failure(self, definition: str, id: str, step: str, code: str, text: str = "") -> Commit:
         """Fails a step that no worker has, as `Saga.signal_failure` does."""
-        self._parts.saga.append(_pb.SagaPart(complete=signal_failure(saga_key(definition, id), step, code, text)))
-        return self
+        return self._add_saga(_pb.SagaPart(complete=signal_failure(saga_key(definition, id), step, code, text)))
 
     @_encodes
     def cancel(self, definition: str, id: str, reason: str = "") -> Commit:
         """Cancels a saga, as `Saga.cancel` does."""
-        self._parts.saga.append(_pb.SagaPart(cancel=cancel(saga_key(definition, id), reason)))
+        return self._add_saga(_pb.SagaPart(cancel=cancel(saga_key(definition, id), reason)))
+
+    def _add_saga(self, part: _pb.SagaPart, value: object = None) -> Commit:
+        self._parts.saga.append(part)
+        self._of_sagas.append(_snapshot(value))
         return self
 
     def _note_span(self, headers: Mapping[str, str] | None) -> Commit:
@@ -260,11 +280,22 @@ class Commit:
     def _count(self) -> int:
         return len(self._parts.enqueue) + len(self._parts.publish) + len(self._parts.saga)
 
+    def _encode_values(self, request: _pb.CommitRequest, codec: Codec | None) -> None:
+        sent: list[_pb.NewMessage | _pb.NewEvent] = [part.message for part in request.enqueue]
+        sent += [part.event for part in request.publish]
+        for each, body in zip(sent, self._bodies + self._events, strict=True):
+            each.body, content_type = _bodies.encode(body, codec)
+            each.content_type = each.content_type or content_type
+        for part, value in zip(request.saga, self._of_sagas, strict=True):
+            if part.HasField("start"):
+                part.start.input, part.start.content_type = _bodies.encode(value, codec)
+            elif value is not None:
+                part.complete.output = _bodies.encode_output(value, codec)
+
     def _request(self, namespace: str, codec: Codec | None, *, in_current_span: bool = False) -> _pb.CommitRequest:
-        if codec is not None and self._codec is None:
-            raise TypeError("expected Commit(codec), since the client has a codec, but the commit has none")
         request = _pb.CommitRequest(namespace=namespace)
         request.MergeFrom(self._parts)
+        self._encode_values(request, codec if self._codec is None else self._codec)
         if in_current_span and (span := _trace.headers()):
             for own in headers_of(request):
                 if own.get("traceparent") not in self._named_spans:

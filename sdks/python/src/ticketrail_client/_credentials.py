@@ -51,6 +51,8 @@ def warn_of_source(error: BaseException) -> None:
 
 
 def checked_token(token: object) -> str:
+    if token == "":
+        raise ValueError("expected a token, but it is empty")
     if not isinstance(token, str) or not re.fullmatch("[!-~]*", token):
         raise ValueError("expected a token of visible ASCII characters, but it has a line end, a space or another character")
     return token

@@ -6,9 +6,6 @@ from . import _calls, _pb, _texts, _time
 from ._core import Core
 from ._results import Failure, MessageResult, QueueCounts, with_codec
 
-# Why a message is a dead letter although no attempt has failed.
-_REASONS = {3: "expired", 4: "group", 5: "held"}
-
 
 def named(queue: str, id: str | None, dedup_id: str | None) -> _pb.MessageRef:
     _texts.require(id=id, dedup_id=dedup_id)
@@ -35,7 +32,7 @@ async def reschedule(core: Core, message: _pb.MessageRef, delay: float | timedel
 def _failure(info: _pb.MessageInfo) -> Failure:
     if info.history:
         return Failure(code=info.history[-1].code, text=info.history[-1].text)
-    return Failure(code=_REASONS.get(info.message.dead_letter.reason, ""), text="")
+    return Failure(code=_calls.DEAD_LETTER_REASONS.get(info.message.dead_letter.reason, ""), text="")
 
 
 async def result(core: Core, message: _pb.MessageRef, timeout: float | timedelta) -> MessageResult | None:

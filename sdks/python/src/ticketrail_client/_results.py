@@ -16,6 +16,22 @@ def phase(number: int) -> Phase:
     return _PHASES.get(number, "unknown")
 
 
+FirstState = Literal["delayed", "ready", "blocked", "leased", "acked", "dead_lettered", "expired", "dropped", "unknown"]
+"""The state of a message, or how it ended. `unknown` is a state of a newer server."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class First:
+    """What became of the first message with a dedup id."""
+
+    state: FirstState
+    """Its state, or how it ended."""
+    dead_letter_queue: str = ""
+    """Where a dead letter is now."""
+    dead_letter_reason: str = ""
+    """Why it is a dead letter: `attempts`, `rejected`, `expired`, `group` or `held`."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class Sent:
     """A message that is in its queue."""
@@ -24,6 +40,16 @@ class Sent:
     """The message's id; for a duplicate, that of the first message."""
     duplicate: bool
     """Whether the queue remembered the dedup id, and added nothing."""
+    first: First | None = None
+    """What became of the first message, if this one is a duplicate."""
+
+    @property
+    def is_dead(self) -> bool:
+        """Whether the work will not be done: the first message is a dead letter, has expired or was dropped.
+
+        To free the dedup id of a dead letter, cancel it by its id.
+        """
+        return self.first is not None and self.first.state in ("dead_lettered", "expired", "dropped")
 
 
 @dataclass(frozen=True, kw_only=True)

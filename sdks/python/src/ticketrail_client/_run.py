@@ -331,7 +331,6 @@ class Run:
                 lease=None if lease is None else _time.to_wire(lease),
                 wait=_time.to_wire(wait),
                 worker=name,
-                later_steps_first=self._plan.is_participant,
                 answers_checks=self._plan.answers_checks,
             )
             try:

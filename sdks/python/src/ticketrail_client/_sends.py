@@ -34,7 +34,7 @@ class Sends:
         count: int = 1,
     ) -> Iterator[T]:
         if self._via == "direct":
-            _dual_write.warn(operation, destination)
+            _dual_write.require_no_transaction(operation)
         outgoing = Outgoing(operation=operation, destination=destination, count=count, via=self._via)
         with self._hooks.send(outgoing):
             # Only now, so that it carries the span that a hook has begun.

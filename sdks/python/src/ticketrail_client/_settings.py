@@ -20,7 +20,10 @@ _PORTS = {None: 50_000, "http": 80, "https": 443}
 
 
 class ClientOptions(TypedDict, total=False):
-    """The keywords of a client. One that is absent or None comes from the environment; an empty one turns that off."""
+    """The keywords of a client. One that is absent or None comes from the environment.
+
+    An empty one is refused, as is an empty variable. For a token or a file, `"none"` means that there is none.
+    """
 
     namespace: str | None
     """Default: `TICKETRAIL_NAMESPACE`, or `default`."""
@@ -88,26 +91,36 @@ def format_address(address: Address) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def _setting(given: str | os.PathLike[str] | None, variable: str) -> str:
-    return os.environ.get(variable, "") if given is None else os.fspath(given)
+def _setting(variable: str, keyword: str = "", given: str | os.PathLike[str] | None = None) -> str:
+    """Returns "" if it is not set. An empty value is refused: it is what a script or a template leaves of a missing variable."""
+    name, value = (variable, os.environ.get(variable)) if given is None else (keyword, os.fspath(given))
+    if value is not None and not value.strip():
+        raise ValueError(f"{name} is empty; give it a value, or leave it unset")
+    return value or ""
+
+
+def _optional(variable: str, keyword: str, options: Mapping[str, Any]) -> str:
+    value = _setting(variable, keyword, options.get(keyword))
+    return "" if value == "none" else value
 
 
 def _token(options: ClientOptions) -> Tokens:
     if provider := options.get("token_provider"):
         return Tokens(lambda request: checked_token(provider(request)), "provider")
-    token, file = options.get("token"), options.get("token_file")
-    if token is None and file is None:
-        token, file = os.environ.get("TICKETRAIL_TOKEN"), os.environ.get("TICKETRAIL_TOKEN_FILE")
+    # Either keyword replaces both variables.
+    given = {name: value for name in ("token", "token_file") if (value := options.get(name)) is not None}
+    both = {"token": "none", "token_file": "none", **given} if given else {}
+    token, file = _optional("TICKETRAIL_TOKEN", "token", both), _optional("TICKETRAIL_TOKEN_FILE", "token_file", both)
     if file and not token:
-        read = token_file(os.fspath(file))
+        read = token_file(file)
         return Tokens(lambda _: read(), "file" if os.path.isfile(file) else "fixed")
-    return Tokens(lambda _: checked_token(token or ""), "fixed")
+    return Tokens(lambda _: token and checked_token(token), "fixed")
 
 
 def _tls(options: ClientOptions, wanted: bool) -> Renewable[ssl.SSLContext] | None:
-    ca = _setting(options.get("ca_file"), "TICKETRAIL_TLS_CA")
-    cert = _setting(options.get("cert_file"), "TICKETRAIL_TLS_CERT")
-    key = _setting(options.get("key_file"), "TICKETRAIL_TLS_KEY")
+    ca = _optional("TICKETRAIL_TLS_CA", "ca_file", options)
+    cert = _optional("TICKETRAIL_TLS_CERT", "cert_file", options)
+    key = _optional("TICKETRAIL_TLS_KEY", "key_file", options)
     if bool(cert) != bool(key):
         raise ValueError("expected a client certificate together with its key, but got only one of them")
     return Renewable(tls_files(ca, cert, key)) if wanted or ca or cert else None
@@ -118,7 +131,7 @@ def _follow_hints(given: object) -> bool:
         return given
     if given is not None:
         raise ValueError(f"expected True or False for follow_hints, but got {given!r}")
-    text = os.environ.get("TICKETRAIL_FOLLOW_HINTS") or "true"
+    text = _setting("TICKETRAIL_FOLLOW_HINTS") or "true"
     if text.lower() not in ("true", "false", "1", "0"):
         raise ValueError(f"expected true, false, 1 or 0 in TICKETRAIL_FOLLOW_HINTS, but got {text!r}")
     return text.lower() in ("true", "1")
@@ -128,12 +141,12 @@ class ClientSettings:
     def __init__(self, addresses: str | Sequence[str] | None, options: ClientOptions) -> None:
         check_keywords(options, ClientOptions)
         if addresses is None:
-            addresses = os.environ.get("TICKETRAIL_ADDR") or "127.0.0.1:50000"
+            addresses = _setting("TICKETRAIL_ADDR") or "127.0.0.1:50000"
         texts = addresses.split(",") if isinstance(addresses, str) else addresses
         if not texts:
             raise ValueError("expected at least one address, but got none")
         self.addresses = list(dict.fromkeys(parse_address(text) for text in texts))
-        self.namespace = _setting(options.get("namespace"), "TICKETRAIL_NAMESPACE") or "default"
+        self.namespace = _setting("TICKETRAIL_NAMESPACE", "namespace", options.get("namespace")) or "default"
         self.token = _token(options)
         self.tls = _tls(options, any(text.strip().startswith("https://") for text in texts))
         self.codec = options.get("codec")

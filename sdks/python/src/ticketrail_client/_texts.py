@@ -4,6 +4,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 _KEYWORDS = ("group", "dedup_id", "type", "content_type", "id", "aggregate_id", "queue", "topic", "saga", "time_zone")
+# The server takes an empty one for none, which would lift a protection or mean UTC.
+_NEVER_EMPTY = ("group", "dedup_id", "id", "aggregate_id", "time_zone")
 
 
 def _require(what: str, value: object) -> None:
@@ -22,6 +24,9 @@ def require(**arguments: object) -> None:
 def require_in(options: Mapping[str, Any]) -> None:
     """Checks the keywords of a message, an event, a start or a schedule."""
     require(**{name: value for name, value in options.items() if name in _KEYWORDS})
+    for name in _NEVER_EMPTY:
+        if options.get(name) in ("", b""):
+            raise ValueError(f"`{name}` is empty; give it a value, or pass None")
     for name in ("headers", "tags"):
         if isinstance(pairs := options.get(name), Mapping):
             for key, value in pairs.items():

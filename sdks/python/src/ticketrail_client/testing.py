@@ -13,7 +13,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from importlib import metadata
 from pathlib import Path
-from typing import Any, Literal, Self, TypedDict, Unpack
+from typing import Any, Literal, Self, TypedDict, Unpack, cast
 
 from . import _adapters, _bodies, _io, _pb, _run, _time
 from ._aio import AsyncClient
@@ -30,6 +30,8 @@ __all__ = ["Change", "Handled", "Server", "TaskOptions", "run_handler", "run_han
 class TaskOptions(TypedDict, total=False):
     """The keywords of `run_handler`: what the handler's `Task` or `Call` says."""
 
+    codec: _bodies.Codec | None
+    """The codec of your client, if it has one."""
     queue: str
     headers: Mapping[str, str]
     receive_count: int
@@ -56,7 +58,7 @@ class Change:
     target: str
     """The queue, the topic, or the saga as `DEFINITION/ID`."""
     body: Any = None
-    """The body, input or output: parsed if it is JSON, and otherwise bytes."""
+    """The body, input or output: decoded if that is possible, and otherwise bytes."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -65,7 +67,7 @@ class Handled:
 
     verdict: Literal["ack", "retry", "permanent", "no_effect", "unavailable"]
     output: Any = None
-    """The output of an ack: parsed if it is JSON, and otherwise bytes."""
+    """The output of an ack: decoded if that is possible, and otherwise bytes."""
     commit: tuple[Change, ...] = ()
     """The changes that go with an ack, in the order in which the server makes them."""
     code: str = ""
@@ -73,7 +75,7 @@ class Handled:
     text: str = ""
     """The text of a failure."""
     progress: Any = None
-    """The last progress that the handler has reported: parsed if it is JSON, and otherwise bytes."""
+    """The last progress that the handler has reported: decoded if that is possible, and otherwise bytes."""
 
 
 def run_handler(handler: Callable[..., object], body: object, **options: Unpack[TaskOptions]) -> Handled:
@@ -92,47 +94,51 @@ async def run_handler_async(handler: Callable[..., object], body: object, **opti
 
 def _prepare(function: Callable[..., object], body: object, options: TaskOptions) -> tuple[Route, Job]:
     check_keywords(options, TaskOptions)
-    data, content_type = _bodies.encode(body)
+    codec = options.get("codec")
+    data, content_type = _bodies.encode(body, codec)
     message = _pb.Message(id="1.1.m1.1", queue=options.get("queue", "test"), body=data, content_type=content_type, priority=4)
     message.headers.update(options.get("headers", {}))
     job = Job(_pb.Delivery(message=message, receive_count=options.get("receive_count", 1)))
-    job.hooks, job.delivery.progress = Hooks(telemetry()), _bodies.encode_output(options.get("earlier_progress"))
+    job.hooks, job.codec = Hooks(telemetry()), codec
+    job.delivery.progress = _bodies.encode_output(options.get("earlier_progress"), codec)
     second: Task | Call = Task(job)
     if "step" in options:
         key = _pb.SagaKey(namespace="default", definition=options.get("definition", "test"), id=options.get("saga_id", "1"))
-        outputs = {step: _bodies.encode_output(output) for step, output in options.get("outputs", {}).items()}
+        outputs = {step: _bodies.encode_output(output, codec) for step, output in options.get("outputs", {}).items()}
         job.delivery.saga.CopyFrom(_pb.SagaDelivery(saga=key, step=options["step"], undo=options.get("undo"), outputs=outputs))
         job.deadline = time.monotonic() + 60
         second = Call(job)
         job.delivery.saga.idempotency_key = second.idempotency_key
-        second.in_doubt, second._own_output = options.get("in_doubt", False), _bodies.encode_output(options.get("own_output"))
-    handler = Handler(function, ("body", "task", "db") if "db" in options else ("body", "task"))
+        second.in_doubt = options.get("in_doubt", False)
+        second._own_output = _bodies.encode_output(options.get("own_output"), codec)
+    handler = Handler(function, ("body", "task", "db") if "db" in options else ("body", "task"), codec=codec)
     return Route(lambda job: handler.handle(job, second, options.get("db")), handler.is_async), job
 
 
-def _parsed(data: bytes) -> Any:
+def _parsed(data: bytes, codec: _bodies.Codec | None) -> Any:
     try:
-        return json.loads(data) if data else None
-    except ValueError:
+        return _bodies.decode_output(data, Any, codec)
+    except Exception:
+        # The handler may have given bytes, for which a codec can raise anything.
         return data
 
 
-def _saga_change(part: _pb.SagaPart) -> Change:
+def _saga_change(part: _pb.SagaPart, codec: _bodies.Codec | None) -> Change:
     key = getattr(part, str(part.WhichOneof("change"))).saga
     target = f"{key.definition}/{key.id}"
     if part.HasField("start"):
-        return Change(kind="start", target=target, body=_parsed(part.start.input))
+        return Change(kind="start", target=target, body=_parsed(part.start.input, codec))
     if part.HasField("cancel"):
         return Change(kind="cancel", target=target)
     failed = part.complete.HasField("failure")
-    return Change(kind="signal_failure" if failed else "signal", target=target, body=_parsed(part.complete.output))
+    return Change(kind="signal_failure" if failed else "signal", target=target, body=_parsed(part.complete.output, codec))
 
 
 def _handled(verdict: Verdict, job: Job) -> Handled:
-    return replace(_settled(verdict), progress=_parsed(job.progress))
+    return replace(_settled(verdict, job.codec), progress=_parsed(job.progress, job.codec))
 
 
-def _settled(verdict: Verdict) -> Handled:
+def _settled(verdict: Verdict, codec: _bodies.Codec | None) -> Handled:
     said, commit = verdict[0], verdict[1] or _pb.CommitRequest()
     if said.HasField("retry"):
         return Handled(verdict="retry", code=said.retry.code, text=said.retry.text)
@@ -143,11 +149,11 @@ def _settled(verdict: Verdict) -> Handled:
     if said.HasField("unavailable"):
         return Handled(verdict="unavailable", code=said.unavailable.code, text=said.unavailable.text)
     changes = (
-        *map(_saga_change, commit.saga),
-        *(Change(kind="publish", target=part.topic, body=_parsed(part.event.body)) for part in commit.publish),
-        *(Change(kind="enqueue", target=part.queue, body=_parsed(part.message.body)) for part in commit.enqueue),
+        *(_saga_change(part, codec) for part in commit.saga),
+        *(Change(kind="publish", target=part.topic, body=_parsed(part.event.body, codec)) for part in commit.publish),
+        *(Change(kind="enqueue", target=part.queue, body=_parsed(part.message.body, codec)) for part in commit.enqueue),
     )
-    return Handled(verdict="ack", output=_parsed(said.ack.output), commit=changes)
+    return Handled(verdict="ack", output=_parsed(said.ack.output, codec), commit=changes)
 
 
 def _program() -> str:
@@ -270,4 +276,6 @@ class Server:
 
 
 def _isolated(options: ClientOptions) -> ClientOptions:
-    return {"namespace": "", "token": "", "ca_file": "", "cert_file": "", "key_file": "", "follow_hints": True, **options}
+    given = {name: value for name, value in options.items() if value is not None}
+    off = dict.fromkeys(("token", "token_file", "ca_file", "cert_file", "key_file"), "none")
+    return cast("ClientOptions", {"namespace": "default", "follow_hints": True, **off, **given})

@@ -1,6 +1,5 @@
 import asyncio
 import contextlib
-import logging
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -14,7 +13,7 @@ from django.db import IntegrityError, OperationalError, ProgrammingError, close_
 
 from shop.models import LedgerEntry, Order
 from support import ROOT, column, stats, until
-from ticketrail_client import AsyncClient, Call, Hook, Outgoing, PermanentError, RetryError, Task, _dual_write, _isolation, schema
+from ticketrail_client import AsyncClient, Call, Hook, Outgoing, PermanentError, RetryError, Task, _isolation, schema
 from ticketrail_client.django import DjangoInbox, get_client, outbox
 from ticketrail_client.django.testing import _url, running_server
 from ticketrail_client.testing import Server, run_handler
@@ -250,35 +249,38 @@ def test_a_handlers_connection_is_closed_with_its_thread(node: Server) -> None:
 
 
 @pytest.mark.django_db
-def test_only_the_applications_atomic_warns(
-    server: Server,
-    name: str,
-    caplog: pytest.LogCaptureFixture,
-    monkeypatch: pytest.MonkeyPatch,
-    django_capture_on_commit_callbacks: Any,
+def test_a_direct_call_is_refused_only_in_the_applications_atomic(
+    server: Server, name: str, django_capture_on_commit_callbacks: Any
 ) -> None:
-    monkeypatch.setattr(_dual_write, "_warned", {})
     queue = server.client().queue(name)
     queue.send("in the transaction of the test")
     with django_capture_on_commit_callbacks(execute=True), transaction.atomic():
         outbox().queue(name).send("through the outbox")
         transaction.on_commit(lambda: queue.send("after the commit"))
-    assert (queue.counts().ready, caplog.records) == (2, [])
-    with transaction.atomic():
-        queue.send(1)
-        queue.send(2)
-    assert [(record.levelno, "inside a transaction" in record.message) for record in caplog.records] == [(logging.WARNING, True)]
+    with transaction.atomic(), pytest.raises(RuntimeError, match="a direct send inside a transaction"):
+        queue.send("before the commit")
+    assert queue.counts().ready == 2
 
 
-def test_on_commit_does_not_warn(node: Server, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_on_commit_may_make_a_direct_call(node: Server) -> None:
     def handle(body: object) -> None:
         transaction.on_commit(lambda: get_client().queue("mail").send(1))
 
-    monkeypatch.setattr(_dual_write, "_warned", {})
     with transaction.atomic():
         handle(None)
     handled(handle)
-    assert stats(node, "mail")["enqueued"] == 2 and "inside a transaction" not in caplog.text
+    assert stats(node, "mail")["enqueued"] == 2
+
+
+@pytest.mark.django_db(transaction=True, databases=["default", "billing"])
+def test_on_commit_may_make_a_direct_call_in_the_block_of_another_database(server: Server, name: str) -> None:
+    queue = server.client().queue(name)
+    with transaction.atomic(using="billing"):
+        with transaction.atomic():
+            transaction.on_commit(lambda: queue.send("after the commit"))
+        with pytest.raises(RuntimeError, match="a direct send inside a transaction"):
+            queue.send("before the other commit")
+    assert queue.counts().ready == 1
 
 
 def test_the_settings_are_checked(settings: Any, dead_address: str) -> None:

@@ -22,7 +22,6 @@ __all__ = ["running_server"]
 # The settings that name a real cluster, or say how to reach it.
 _OF_CLUSTER = {
     **{name.upper(): value for name, value in _isolated({}).items()},
-    "TOKEN_FILE": "",
     "TOKEN_PROVIDER": None,
 }
 # The relay would create a second outbox if another schema came first.
