@@ -12,6 +12,7 @@ final class Bodies {
     }
 
     private final @Nullable JsonCodec own;
+    private volatile @Nullable Boolean writesPlainStrings;
 
     Bodies(@Nullable JsonCodec own) {
         this.own = own;
@@ -54,7 +55,7 @@ final class Bodies {
         if (type.type() == byte[].class) {
             return (T) body.toByteArray();
         }
-        if (type.type() == String.class) {
+        if (type.type() == String.class && writesPlainStrings()) {
             return (T) text(body, contentType);
         }
         try {
@@ -63,6 +64,21 @@ final class Bodies {
             throw new IllegalArgumentException(
                     "expected the JSON of " + type.type().getTypeName() + ", but: " + error.getMessage(), error);
         }
+    }
+
+    /** Only then is a body that is no JSON string some other sender's text. A codec that wraps its values must read them all. */
+    private boolean writesPlainStrings() {
+        Boolean isPlain = writesPlainStrings;
+        if (isPlain == null) {
+            try {
+                isPlain = own == null || ByteString.copyFrom(own.encode("a")).toStringUtf8().strip().equals("\"a\"");
+            } catch (Exception error) {
+                // It may take only its own classes, or have failed for a moment.
+                return true;
+            }
+            writesPlainStrings = isPlain;
+        }
+        return isPlain;
     }
 
     private String text(ByteString body, String contentType) {

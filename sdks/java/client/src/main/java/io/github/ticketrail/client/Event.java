@@ -20,13 +20,13 @@ public final class Event {
 
     /** Sets your own id. While the topic remembers it, another event with the same one is not published. */
     public Event id(String id) {
-        options.setEventId(Wire.distinct("the id of an event", id));
+        options.setEventId(Wire.optionalId("the id of an event", id));
         return this;
     }
 
     /** Says what the event is about, such as an order number. Each queue delivers the events of one aggregate in order. */
     public Event aggregateId(String aggregateId) {
-        options.setAggregateId(Wire.distinct("an aggregate id", aggregateId));
+        options.setAggregateId(Wire.optionalId("an aggregate id", aggregateId));
         return this;
     }
 

@@ -5,6 +5,7 @@ import io.github.ticketrail.client.Outgoing.Via;
 import io.github.ticketrail.client.internal.DirectCalls;
 import io.github.ticketrail.v1.CommitRequest;
 import java.util.List;
+import java.util.Locale;
 import java.util.function.Function;
 import org.jspecify.annotations.Nullable;
 
@@ -12,7 +13,7 @@ import org.jspecify.annotations.Nullable;
 record Hooks(List<Hook> all) {
     /** Makes a call to the cluster. Encode inside {@code call}, so that a message carries the span that a hook has begun. */
     <T extends @Nullable Object> T direct(Operation operation, String destination, int count, Function<Headers, T> call) {
-        DirectCalls.warnInTransaction(operation + " " + destination);
+        DirectCalls.requireNoTransaction(operation.name().toLowerCase(Locale.ROOT));
         return send(new Outgoing(operation, destination, count, Via.DIRECT), call);
     }
 

@@ -26,13 +26,13 @@ public final class Message {
 
     /** Sets the group. The messages of a group are delivered one at a time, in order. */
     public Message group(String group) {
-        options.setGroup(Wire.distinct("a group", group));
+        options.setGroup(Wire.optionalId("a group", group));
         return this;
     }
 
     /** Sets an idempotency key. While the queue remembers it, another message with the same one is not added. */
     public Message dedupId(String dedupId) {
-        options.setDedupId(Wire.distinct("a dedup id", dedupId));
+        options.setDedupId(Wire.optionalId("a dedup id", dedupId));
         return this;
     }
 

@@ -5,6 +5,7 @@ import io.github.ticketrail.v1.DedupRef;
 import io.github.ticketrail.v1.EnqueueRequest;
 import io.github.ticketrail.v1.EnqueueResult;
 import io.github.ticketrail.v1.Enqueued;
+import io.github.ticketrail.v1.FirstMessage;
 import io.github.ticketrail.v1.GetQueueRequest;
 import io.github.ticketrail.v1.MessageRef;
 import io.github.ticketrail.v1.QueueStats;
@@ -92,8 +93,33 @@ public final class Queue {
     }
 
     private static Sent sent(Enqueued enqueued) {
-        record Result(String id, boolean isDuplicate) implements Sent {}
-        return new Result(enqueued.getMessageId(), enqueued.getDuplicate());
+        record Result(String id, boolean isDuplicate, Optional<Sent.First> first) implements Sent {}
+        return new Result(enqueued.getMessageId(), enqueued.getDuplicate(),
+                enqueued.getDuplicate() ? Optional.of(first(enqueued.getFirst())) : Optional.empty());
+    }
+
+    private static Sent.First first(FirstMessage first) {
+        record Result(Sent.First.State state, String deadLetterQueue, String deadLetterReason) implements Sent.First {}
+        Sent.First.State state = switch (first.getState()) {
+            case FIRST_STATE_DELAYED -> Sent.First.State.DELAYED;
+            case FIRST_STATE_READY -> Sent.First.State.READY;
+            case FIRST_STATE_BLOCKED -> Sent.First.State.BLOCKED;
+            case FIRST_STATE_LEASED -> Sent.First.State.LEASED;
+            case FIRST_STATE_ACKED -> Sent.First.State.ACKED;
+            case FIRST_STATE_DEAD_LETTERED -> Sent.First.State.DEAD_LETTERED;
+            case FIRST_STATE_EXPIRED -> Sent.First.State.EXPIRED;
+            case FIRST_STATE_DROPPED -> Sent.First.State.DROPPED;
+            case FIRST_STATE_UNSPECIFIED, UNRECOGNIZED -> Sent.First.State.UNKNOWN;
+        };
+        String reason = switch (first.getDeadLetterReason()) {
+            case DEAD_LETTER_REASON_ATTEMPTS -> "attempts";
+            case DEAD_LETTER_REASON_REJECTED -> "rejected";
+            case DEAD_LETTER_REASON_EXPIRED -> "expired";
+            case DEAD_LETTER_REASON_GROUP -> "group";
+            case DEAD_LETTER_REASON_HELD -> "held";
+            case DEAD_LETTER_REASON_UNSPECIFIED, UNRECOGNIZED -> "";
+        };
+        return new Result(state, first.getDeadLetterQueue(), reason);
     }
 
     private static SendResult result(EnqueueResult item) {

@@ -33,12 +33,11 @@ final class Settings {
     @Nullable Boolean followHints;
 
     String namespace() {
-        String name = text(namespace, "TICKETRAIL_NAMESPACE");
-        return name == null || name.isEmpty() ? "default" : name;
+        return Objects.requireNonNullElse(text("a namespace", namespace, "TICKETRAIL_NAMESPACE"), "default");
     }
 
     Routes routes() {
-        String all = Objects.requireNonNullElse(text(addresses, "TICKETRAIL_ADDR"), "127.0.0.1:" + Address.PORT);
+        String all = Objects.requireNonNullElse(text("an address", addresses, "TICKETRAIL_ADDR"), "127.0.0.1:" + Address.PORT);
         List<String> given = Stream.of(all.split(",")).map(String::strip).filter(address -> !address.isEmpty()).toList();
         if (given.isEmpty()) {
             throw new IllegalArgumentException("expected at least one address of a server, but there is none");
@@ -57,7 +56,7 @@ final class Settings {
         if (followHints != null) {
             return followHints;
         }
-        String value = Objects.requireNonNullElse(text(null, "TICKETRAIL_FOLLOW_HINTS"), "true");
+        String value = Objects.requireNonNullElse(text("true or false", null, "TICKETRAIL_FOLLOW_HINTS"), "true");
         return switch (value.toLowerCase(Locale.ROOT)) {
             case "true", "1" -> true;
             case "false", "0" -> false;
@@ -72,9 +71,9 @@ final class Settings {
             return new Renewable<String>(Renewable.Kind.PROVIDER,
                     refused -> checked(Objects.toString(provider.apply(TokenRequest.of(refused)), "").strip()));
         }
-        String value = tokenFile == null ? text(token, "TICKETRAIL_TOKEN") : null;
-        Path file = value == null ? file(tokenFile, "TICKETRAIL_TOKEN_FILE") : null;
-        if (file == null) {
+        String value = tokenFile == null ? optional("a token", token, "TICKETRAIL_TOKEN") : null;
+        Path file = token == null ? file("a token file", tokenFile, "TICKETRAIL_TOKEN_FILE") : null;
+        if (value != null || file == null) {
             return new Renewable<>(() -> value == null ? null : checked(value), Renewable.Kind.FIXED);
         }
         Supplier<ByteString> content = reader("a token file", file);
@@ -92,9 +91,9 @@ final class Settings {
 
     /** Returns the same context for as long as the files are the same. */
     private Supplier<@Nullable SslContext> tls(boolean https) {
-        Path authorities = file(caFile, "TICKETRAIL_TLS_CA");
-        Path chain = file(certificate, "TICKETRAIL_TLS_CERT");
-        Path secret = file(key, "TICKETRAIL_TLS_KEY");
+        Path authorities = file("a CA file", caFile, "TICKETRAIL_TLS_CA");
+        Path chain = file("a client certificate", certificate, "TICKETRAIL_TLS_CERT");
+        Path secret = file("a client key", key, "TICKETRAIL_TLS_KEY");
         if ((chain == null) != (secret == null)) {
             throw new IllegalArgumentException("expected both TICKETRAIL_TLS_CERT and TICKETRAIL_TLS_KEY, but only one is set");
         }
@@ -158,14 +157,25 @@ final class Settings {
         }
     }
 
-    private @Nullable String text(@Nullable String own, String variable) {
-        String inherited = environment.getOrDefault(variable, "");
-        return own != null || inherited.isEmpty() ? own : inherited;
+    /** An empty value is refused: it is what a script or a template leaves of a variable that it lacks. */
+    private @Nullable String text(String what, @Nullable String own, String variable) {
+        String value = own == null ? environment.get(variable) : own;
+        if (value != null && value.isBlank()) {
+            throw new IllegalArgumentException(
+                    "expected " + what + ", but " + (own == null ? variable : "it") + " is empty; give it a value, or leave it unset");
+        }
+        return value;
     }
 
-    private @Nullable Path file(@Nullable Path own, String variable) {
-        String inherited = text(null, variable);
-        return own != null || inherited == null ? own : Path.of(inherited);
+    /** For a setting that "none" turns off. */
+    private @Nullable String optional(String what, @Nullable String own, String variable) {
+        String value = text(what, own, variable);
+        return "none".equals(value) ? null : value;
+    }
+
+    private @Nullable Path file(String what, @Nullable Path own, String variable) {
+        String name = optional(what, own == null ? null : own.toString(), variable);
+        return name == null ? null : Objects.requireNonNullElseGet(own, () -> Path.of(name));
     }
 
     static int within(String what, int value, int least, int most) {

@@ -132,7 +132,10 @@ public final class TicketrailClient implements AutoCloseable {
         routes.close();
     }
 
-    /** The settings of a client. A wrong one throws {@link IllegalArgumentException}, at the latest in {@link #build}. */
+    /**
+     * The settings of a client. A wrong or empty one throws {@link IllegalArgumentException}, at the latest in {@link #build}, and so
+     * does an empty variable. For a token or a file, {@code none} means that there is none.
+     */
     public static final class Builder {
         private final Settings settings = new Settings();
         private Duration timeout = Duration.ofSeconds(30);
@@ -169,13 +172,13 @@ public final class TicketrailClient implements AutoCloseable {
 
         /** Sets the namespace. Default: {@code TICKETRAIL_NAMESPACE}, or {@code default}. */
         public Builder namespace(String namespace) {
-            settings.namespace = namespace;
+            settings.namespace = Objects.requireNonNull(namespace, "expected a namespace, but it is null");
             return this;
         }
 
         /** Sets the token. Default: {@code TICKETRAIL_TOKEN}, or the file in {@code TICKETRAIL_TOKEN_FILE}. */
         public Builder token(String token) {
-            settings.token = token;
+            settings.token = Objects.requireNonNull(token, "expected a token, but it is null");
             settings.tokenFile = null;
             settings.tokenProvider = null;
             return this;
@@ -184,7 +187,7 @@ public final class TicketrailClient implements AutoCloseable {
         /** Reads the token from a file: when the client is built, then at most once a second, and when it is refused. */
         public Builder tokenFile(Path file) {
             settings.token = null;
-            settings.tokenFile = file;
+            settings.tokenFile = Objects.requireNonNull(file, "expected a token file, but it is null");
             settings.tokenProvider = null;
             return this;
         }
@@ -195,13 +198,13 @@ public final class TicketrailClient implements AutoCloseable {
          * it returns that token again, the refusal stands at once.
          */
         public Builder tokenProvider(Function<TokenRequest, String> provider) {
-            settings.tokenProvider = provider;
+            settings.tokenProvider = Objects.requireNonNull(provider, "expected a token provider, but it is null");
             return this;
         }
 
         /** Turns TLS on, and trusts only the CAs in this PEM file. Default: {@code TICKETRAIL_TLS_CA}, or the JVM's CAs. */
         public Builder caFile(Path file) {
-            settings.caFile = file;
+            settings.caFile = Objects.requireNonNull(file, "expected a CA file, but it is null");
             return this;
         }
 
@@ -210,8 +213,8 @@ public final class TicketrailClient implements AutoCloseable {
          * {@code TICKETRAIL_TLS_CERT} and {@code TICKETRAIL_TLS_KEY}.
          */
         public Builder clientCertificate(Path certificate, Path key) {
-            settings.certificate = certificate;
-            settings.key = key;
+            settings.certificate = Objects.requireNonNull(certificate, "expected a client certificate, but it is null");
+            settings.key = Objects.requireNonNull(key, "expected a client key, but it is null");
             return this;
         }
 

@@ -58,6 +58,15 @@ final class Wire {
         return text;
     }
 
+    /** As {@link #distinct}, for an id that may be left out. The server would take an empty one for none. */
+    static String optionalId(String what, @Nullable String id) {
+        String text = distinct(what, id);
+        if (text.isEmpty()) {
+            throw new IllegalArgumentException("expected " + what + ", but it is empty; give it a value, or leave it unset");
+        }
+        return text;
+    }
+
     CompleteStepRequest signal(String definition, String id, String step, @Nullable Object output) {
         return completion(definition, id, step).setOutput(bodies.encode(output)).build();
     }

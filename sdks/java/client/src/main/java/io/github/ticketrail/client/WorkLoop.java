@@ -67,7 +67,6 @@ final class WorkLoop {
         queues = List.copyOf(options.queues);
         Settings.within("a number of queues", queues.size(), 1, QUEUES);
         request.setNamespace(wire.namespace).setQueue(queues.get(0)).addAllMoreQueues(queues.subList(1, queues.size()));
-        request.setLaterStepsFirst(options instanceof Participant);
         request.setAnswersChecks(options instanceof Participant participant && participant.answersChecks());
         request.setWorker(Wire.code(options.name == null ? host() + ":" + ProcessHandle.current().pid() : options.name));
         if (options.lease != null) {

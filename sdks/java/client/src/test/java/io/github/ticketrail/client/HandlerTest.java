@@ -14,11 +14,13 @@ import io.github.ticketrail.v1.Delivery;
 import io.github.ticketrail.v1.NewMessage;
 import io.opentelemetry.api.trace.Span;
 import java.io.IOException;
+import java.lang.reflect.Type;
 import java.math.BigInteger;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
 import java.time.LocalDate;
+import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -81,6 +83,25 @@ class HandlerTest {
         assertEquals("17", read.apply("17", "application/json"));
         assertEquals("\"a\" or \"b\"", read.apply("\"a\" or \"b\"", ""));
         assertEquals("\"tea\"", read.apply("\"tea\"", "text/plain"));
+    }
+
+    @Test
+    void aStringPassesThroughACodecThatWrapsItsValues() {
+        JsonCodec plain = JacksonCodec.create();
+        Bodies wrapping = new Bodies(new JsonCodec() {
+            @Override
+            public byte[] encode(Object value) throws Exception {
+                return plain.encode(List.of(value));
+            }
+
+            @Override
+            public Object decode(byte[] json, Type type) throws Exception {
+                return plain.decode(Arrays.copyOfRange(json, 1, json.length - 1), type);
+            }
+        });
+        assertEquals("[\"tea\"]", wrapping.encode("tea").toStringUtf8());
+        assertEquals(Optional.of("tea"), wrapping.output(wrapping.encode("tea"), TypeRef.of(String.class)));
+        assertEquals("12 cups", new Bodies(plain).decode(ByteString.copyFromUtf8("12 cups"), "", TypeRef.of(String.class)));
     }
 
     @Test

@@ -1,7 +1,7 @@
 package io.github.ticketrail.client;
 
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -166,7 +166,9 @@ class PostgresInboxTest {
     void aPlainHandlerCommitsWithItsMarkerOnce() throws SQLException {
         Worker.Builder worker = client.queue("stock").workerInTransaction(inbox, String.class, (item, task, db) -> {
             sql(db, "INSERT INTO stock VALUES ('" + item + "')");
-            assertTrue(DirectCalls.isInTransaction() && task.deadline().isPresent());
+            assertTrue(task.deadline().isPresent());
+            String refusal = assertThrows(IllegalStateException.class, () -> client.queue("mail").send(item)).getMessage();
+            assertTrue(refusal.startsWith("a direct send inside a transaction"), refusal);
             return item.equals("huge") ? Commit.create().enqueue("mail", new byte[1 << 20]) : task.receiveCount();
         });
         TestTask.of("kettle").run(worker);
@@ -175,7 +177,7 @@ class PostgresInboxTest {
         assertEquals(List.of(Outcome.Verdict.PERMANENT, "COMMIT"), List.of(tooLarge.verdict(), tooLarge.code()));
         assertEquals("kettle |default|stock|test|0",
                 sql("SELECT (SELECT item FROM stock) || ' ' || (SELECT key FROM ticketrail_inbox)"));
-        assertFalse(DirectCalls.isInTransaction());
+        assertDoesNotThrow(() -> DirectCalls.requireNoTransaction("send"));
     }
 
     @Test

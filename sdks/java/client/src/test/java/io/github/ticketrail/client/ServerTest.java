@@ -4,7 +4,9 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.fasterxml.jackson.databind.ObjectMapper;
 import io.github.ticketrail.client.testing.TestServer;
+import java.io.IOException;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
@@ -99,7 +101,7 @@ class ServerTest {
     }
 
     @Test
-    void aStepThatReturnsWhenItIsToldToStopRunsAgain() {
+    void aStepThatReturnsWhenItIsToldToStopRunsAgain() throws IOException {
         AtomicInteger calls = new AtomicInteger();
         Worker worker = client.participant(Inbox.memory()).step("slow.pay", String.class, (input, call) -> {
             if (calls.incrementAndGet() > 1) {
@@ -111,6 +113,26 @@ class ServerTest {
         client.saga("slow").start("s-1", "input");
         SagaInfo saga = client.saga("slow").await("s-1", Duration.ofSeconds(30)).orElseThrow();
         worker.close();
-        assertEquals(Optional.of("whole"), saga.output("pay", String.class));
+        assertEquals(List.of(Optional.of("whole"), 2), List.of(saga.output("pay", String.class), calls.get()));
+        assertEquals(1, new ObjectMapper().readTree(server.rail("queue", "show", "slow.pay", "-o", "json")).at("/stats/failed").asInt());
+    }
+
+    @Test
+    void aDuplicateSaysWhatBecameOfTheFirstMessage() {
+        server.apply("queues: { twice: { outcome_retention: 1h } }");
+        Queue queue = client.queue("twice");
+        Message message = Message.of("tea").dedupId("o-1");
+        Sent sent = queue.send(message);
+        Sent early = queue.send(message);
+        assertEquals(List.of(Optional.empty(), Sent.First.State.READY, false),
+                List.of(sent.first(), early.first().orElseThrow().state(), early.isDead()));
+        Worker worker = queue.worker(String.class, (body, task) -> TaskException.permanent("NO", "no")).start();
+        assertTrue(client.message(sent.id()).await(Duration.ofSeconds(30)).isPresent());
+        worker.close();
+        for (Sent again : List.of(queue.send(message), queue.sendMany(List.of(message)).getFirst().orThrow())) {
+            Sent.First first = again.first().orElseThrow();
+            assertEquals(List.of(true, Sent.First.State.DEAD_LETTERED, "twice.dlq", "rejected"),
+                    List.of(again.isDead(), first.state(), first.deadLetterQueue(), first.deadLetterReason()));
+        }
     }
 }

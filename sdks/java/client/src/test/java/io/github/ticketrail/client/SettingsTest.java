@@ -2,6 +2,7 @@ package io.github.ticketrail.client;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -52,6 +53,30 @@ class SettingsTest {
     }
 
     @Test
+    void anEmptyIdIsRefused() {
+        wrong(() -> Message.of(1).dedupId(""));
+        wrong(() -> Message.of(1).group(""));
+        wrong(() -> Event.of("placed", 1).id(""));
+        wrong(() -> Event.of("placed", 1).aggregateId(""));
+    }
+
+    @Test
+    void anEmptySettingIsRefusedAndNoneTurnsOneOff() {
+        for (String name : List.of("ADDR", "NAMESPACE", "TOKEN", "TOKEN_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY", "FOLLOW_HINTS")) {
+            TicketrailClient.Builder empty = builder().environment(Map.of("TICKETRAIL_" + name, ""));
+            assertTrue(wrong(empty::build).contains("TICKETRAIL_" + name + " is empty"), name);
+        }
+        for (var empty : List.of(builder().namespace(""), builder().token(""), builder().tokenFile(Path.of("")), builder().caFile(Path.of("")))) {
+            assertTrue(wrong(empty::build).contains("it is empty"));
+        }
+        assertThrows(NullPointerException.class, () -> builder().token(null));
+        Settings settings = new Settings();
+        settings.environment = Map.of("TICKETRAIL_TOKEN", "none", "TICKETRAIL_TOKEN_FILE", "none");
+        assertNull(settings.bearer().get());
+        builder().addresses("http://a:1").environment(Map.of("TICKETRAIL_TLS_CA", "none")).build().close();
+    }
+
+    @Test
     void theCodeComesBeforeTheEnvironment() throws IOException {
         Settings settings = new Settings();
         settings.environment = Map.of("TICKETRAIL_NAMESPACE", "shop", "TICKETRAIL_TOKEN", "inherited");
@@ -64,7 +89,7 @@ class SettingsTest {
     @Test
     void hintsAreFollowedUnlessTurnedOff() {
         Settings settings = new Settings();
-        Map.of("", true, "TRUE", true, "1", true, "False", false, "0", false).forEach((value, follows) -> {
+        Map.of("TRUE", true, "1", true, "False", false, "0", false).forEach((value, follows) -> {
             settings.environment = Map.of("TICKETRAIL_FOLLOW_HINTS", value);
             assertEquals(follows, settings.followsHints(), value);
         });

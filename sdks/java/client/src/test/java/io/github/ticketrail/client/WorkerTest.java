@@ -334,13 +334,12 @@ class WorkerTest {
 
     @ParameterizedTest
     @ValueSource(booleans = {false, true})
-    void onlyAParticipantAsksForLaterStepsFirst(boolean isParticipant) throws Exception {
+    void aWorkerOrAParticipantReceivesFromAllItsQueuesAtOnce(boolean isParticipant) throws Exception {
         CompletableFuture<ReceiveRequest> first = new CompletableFuture<>();
         node.on("Receive", bytes -> first.complete(ReceiveRequest.parseFrom(bytes)) ? null : ReceiveResponse.getDefaultInstance());
         StepHandler<String> any = (input, call) -> null;
         Participant participant = node.client.participant(Inbox.memory()).step("q", String.class, any).undo("refund", String.class, any);
         (isParticipant ? participant : worker((body, task) -> null).also("refund")).start();
-        assertEquals(isParticipant, first.get().getLaterStepsFirst());
         assertEquals(List.of("refund"), first.get().getMoreQueuesList());
     }
 

@@ -80,7 +80,7 @@ final class TestServerCustomizers implements ContextCustomizerFactory {
                 properties.add("ticketrail.addr", () -> server.getObject().address());
                 properties.add("ticketrail.namespace", () -> "default");
                 List.of("token", "token-file", "tls.ca", "tls.cert", "tls.key")
-                        .forEach(name -> properties.add("ticketrail." + name, () -> ""));
+                        .forEach(name -> properties.add("ticketrail." + name, () -> "none"));
             };
         }
     }

@@ -9,6 +9,7 @@ import io.micrometer.core.instrument.MeterRegistry;
 import io.opentelemetry.api.OpenTelemetry;
 import java.nio.file.Path;
 import java.util.Map;
+import org.jspecify.annotations.Nullable;
 import org.springframework.beans.factory.ListableBeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.BeanPostProcessor;
@@ -24,7 +25,6 @@ import org.springframework.context.annotation.Import;
 import org.springframework.core.Ordered;
 import org.springframework.core.annotation.Order;
 import org.springframework.transaction.PlatformTransactionManager;
-import org.springframework.util.StringUtils;
 
 /** Makes the {@link TicketrailClient}, and runs the workers. A bean of your own replaces the one of its type. */
 @AutoConfiguration
@@ -52,22 +52,34 @@ public final class TicketrailAutoConfiguration {
                 .tracing(tracing.getIfAvailable(Tracing::global))
                 .hook(new LogContext());
         hooks.orderedStream().forEach(client::hook);
-        if (StringUtils.hasLength(properties.token())) {
-            client.token(properties.token());
-        } else if (StringUtils.hasLength(properties.tokenFile())) {
-            client.tokenFile(Path.of(properties.tokenFile()));
+        String token = optional("token", properties.token());
+        String tokenFile = optional("token-file", properties.tokenFile());
+        if (token != null) {
+            client.token(token);
+        } else if (tokenFile != null) {
+            client.tokenFile(Path.of(tokenFile));
         }
-        TicketrailProperties.Tls tls = properties.tls();
-        if (StringUtils.hasLength(tls.ca())) {
-            client.caFile(Path.of(tls.ca()));
+        String ca = optional("tls.ca", properties.tls().ca());
+        String cert = optional("tls.cert", properties.tls().cert());
+        String key = optional("tls.key", properties.tls().key());
+        if (ca != null) {
+            client.caFile(Path.of(ca));
         }
-        if (StringUtils.hasLength(tls.cert()) != StringUtils.hasLength(tls.key())) {
+        if ((cert == null) != (key == null)) {
             throw new IllegalArgumentException("expected both ticketrail.tls.cert and ticketrail.tls.key, but only one is set");
         }
-        if (StringUtils.hasLength(tls.cert())) {
-            client.clientCertificate(Path.of(tls.cert()), Path.of(tls.key()));
+        if (cert != null) {
+            client.clientCertificate(Path.of(cert), Path.of(key));
         }
         return client.build();
+    }
+
+    /** An empty value is refused: it is what a placeholder leaves of a variable that is missing. */
+    private static @Nullable String optional(String property, @Nullable String value) {
+        if (value != null && value.isBlank()) {
+            throw new IllegalArgumentException("expected a value or none for ticketrail." + property + ", but it is empty");
+        }
+        return "none".equals(value) ? null : value;
     }
 
     @Bean
@@ -102,10 +114,10 @@ public final class TicketrailAutoConfiguration {
     @Configuration(proxyBeanMethods = false)
     @ConditionalOnClass(PlatformTransactionManager.class)
     static class TransactionsConfiguration {
-        /** Lets each client see Spring's transactions, for its warning of a direct call, and the inbox and the outbox their joins. */
+        /** Lets each client see Spring's transactions, to refuse a direct call in one, and the inbox and the outbox their joins. */
         @Bean
         static BeanPostProcessor ticketrailTransactionWatch(ConfigurableListableBeanFactory beans) {
-            DirectCalls.watch(TransactionWatch::isOpen);
+            DirectCalls.watch(TransactionWatch::isWriting);
             return new JoinWatch(beans);
         }
     }

@@ -131,8 +131,11 @@ final class TransactionWatch implements TransactionExecutionListener {
         }
     }
 
-    static boolean isOpen() {
-        return TransactionSynchronizationManager.isActualTransactionActive() && !hasEnded(null);
+    /** A read-only transaction does not count: it has no changes that a rollback could take back. */
+    static boolean isWriting() {
+        return TransactionSynchronizationManager.isActualTransactionActive()
+                && !TransactionSynchronizationManager.isCurrentTransactionReadOnly()
+                && !hasEnded(null);
     }
 
     /** Whether this resource's transaction runs its callbacks after a commit or a rollback. Without one, the innermost counts. */

@@ -49,7 +49,7 @@ class ClientTest {
     void theVariablesOfRailAreProperties() {
         Map<String, Object> variables = Map.of(
                 "TICKETRAIL_ADDR", RAIL.address() + "," + RAIL.address(), "TICKETRAIL_NAMESPACE", "shop",
-                "TICKETRAIL_TOKEN_FILE", "", "TICKETRAIL_TLS_CA", "", "TICKETRAIL_FOLLOW_HINTS", "0");
+                "TICKETRAIL_TOKEN_FILE", "none", "TICKETRAIL_TLS_CA", "none", "TICKETRAIL_FOLLOW_HINTS", "0");
         new ApplicationContextRunner()
                 .withConfiguration(AutoConfigurations.of(TicketrailAutoConfiguration.class))
                 .withInitializer(context -> context.getEnvironment().getPropertySources()
@@ -58,8 +58,8 @@ class ClientTest {
                     TicketrailProperties properties = context.getBean(TicketrailProperties.class);
                     assertThat(properties.addr()).containsExactly(RAIL.address(), RAIL.address());
                     assertThat(properties.followHints()).isFalse();
-                    assertThat(properties.tokenFile()).isEmpty();
-                    assertThat(properties.tls().ca()).isEmpty();
+                    assertThat(properties.tokenFile()).isEqualTo("none");
+                    assertThat(properties.tls().ca()).isEqualTo("none");
                     assertThat(context.getBean(TicketrailClient.class).namespace()).isEqualTo("shop");
                     context.getBean(TicketrailClient.class).ping(Servers.PATIENCE);
                 });
@@ -82,6 +82,10 @@ class ClientTest {
                 List.of("ticketrail.tls.ca=" + absent), absent,
                 List.of("ticketrail.tls.cert=" + absent, "ticketrail.tls.key=" + absent), absent,
                 List.of("ticketrail.tls.cert=" + absent), "ticketrail.tls.key",
+                List.of("ticketrail.token="), "ticketrail.token, but it is empty",
+                List.of("ticketrail.tls.ca="), "ticketrail.tls.ca, but it is empty",
+                List.of("ticketrail.namespace="), "a namespace, but it is empty",
+                List.of("ticketrail.addr="), "an address, but it is empty",
                 List.of("ticketrail.timeout=6m"), "a timeout");
         wrong.forEach((properties, text) -> application().withPropertyValues(properties.toArray(String[]::new)).run(context ->
                 assertThat(context).getFailure().hasMessageContainingAll("expected", text).hasMessageNotContaining("secret")));

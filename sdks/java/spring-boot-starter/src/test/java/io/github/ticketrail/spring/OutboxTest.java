@@ -10,7 +10,6 @@ import io.github.ticketrail.client.OutboxException;
 import io.github.ticketrail.client.PostgresInbox;
 import io.github.ticketrail.client.RefusedException;
 import io.github.ticketrail.client.Saga;
-import io.github.ticketrail.client.internal.DirectCalls;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.List;
@@ -120,20 +119,23 @@ class OutboxTest {
         });
     }
 
-    private void assertNames(String argument, Runnable call) {
-        assertThatNullPointerException().isThrownBy(() -> required.executeWithoutResult(transaction -> call.run()))
-                .withMessage("expected " + argument + ", but it is null");
+    private static void assertNames(String argument, Runnable call) {
+        assertThatNullPointerException().isThrownBy(call::run).withMessage("expected " + argument + ", but it is null");
+    }
+
+    private void assertNamesInTransaction(String argument, Runnable call) {
+        assertNames(argument, () -> required.executeWithoutResult(transaction -> call.run()));
     }
 
     @Test
     void aNullArgumentIsNamed() {
         withOutbox(outbox -> {
-            assertNames("the id of a saga", () -> outbox.saga("order").start(null, "a"));
-            assertNames("the name of a step", () -> outbox.saga("order").signal("o-1", null));
-            assertNames("the definition of a saga", () -> outbox.saga(null).start("o-1", "a"));
-            assertNames("the code of a failure", () -> outbox.saga("order").fail("o-1", "pay", null, ""));
-            assertNames("the text of a failure", () -> outbox.saga("order").fail("o-1", "pay", "LATE", null));
-            assertNames("the reason of a cancel", () -> outbox.saga("order").cancel("o-1", null));
+            assertNamesInTransaction("the id of a saga", () -> outbox.saga("order").start(null, "a"));
+            assertNamesInTransaction("the name of a step", () -> outbox.saga("order").signal("o-1", null));
+            assertNamesInTransaction("the definition of a saga", () -> outbox.saga(null).start("o-1", "a"));
+            assertNamesInTransaction("the code of a failure", () -> outbox.saga("order").fail("o-1", "pay", null, ""));
+            assertNamesInTransaction("the text of a failure", () -> outbox.saga("order").fail("o-1", "pay", "LATE", null));
+            assertNamesInTransaction("the reason of a cancel", () -> outbox.saga("order").cancel("o-1", null));
             assertThat(rows()).isEmpty();
         });
         Saga direct = Servers.RAIL.client().saga("order");
@@ -144,12 +146,33 @@ class OutboxTest {
         assertNames("the definition of a saga", () -> Servers.RAIL.client().saga(null).start("o-1", "a"));
     }
 
+    private static String sendDirectly() {
+        try {
+            Servers.RAIL.client().queue("beside-the-outbox").send("a");
+            return " sends";
+        } catch (IllegalStateException refusal) {
+            assertThat(refusal).hasMessageStartingWith("a direct send inside a transaction");
+            return " refuses";
+        }
+    }
+
     @Test
-    void afterItsEndATransactionNeitherWarnsNorTakesRows() {
+    void aDirectCallIsAllowedWhereNothingCanRollBack() {
+        withOutbox(outbox -> {
+            TransactionTemplate reading = new TransactionTemplate(manager);
+            reading.setReadOnly(true);
+            reading.executeWithoutResult(transaction -> assertThat(sendDirectly()).isEqualTo(" sends"));
+            required.executeWithoutResult(transaction ->
+                    in(TransactionDefinition.PROPAGATION_NOT_SUPPORTED, suspended -> assertThat(sendDirectly()).isEqualTo(" sends")));
+        });
+    }
+
+    @Test
+    void afterItsEndATransactionNeitherRefusesDirectCallsNorTakesRows() {
         withOutbox(outbox -> {
             List<String> seen = new ArrayList<>();
             Consumer<String> probe = when -> {
-                String open = DirectCalls.isInTransaction() ? " warns" : " is quiet";
+                String open = sendDirectly();
                 try {
                     outbox.queue(when).send("a");
                     seen.add(when + open + " and writes");
@@ -178,8 +201,8 @@ class OutboxTest {
             probe.accept("outside");
             required.executeWithoutResult(next -> probe.accept("next"));
 
-            assertThat(seen).containsExactly("before warns and writes", "new warns and writes", "after is quiet", "joined is quiet",
-                    "outside is quiet", "next warns and writes");
+            assertThat(seen).containsExactly("before refuses and writes", "new refuses and writes", "after sends", "joined sends",
+                    "outside sends", "next refuses and writes");
             assertThat(rows()).containsExactly("@queue before", "@queue new", "@queue next");
         });
     }

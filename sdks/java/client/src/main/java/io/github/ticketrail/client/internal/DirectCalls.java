@@ -1,15 +1,12 @@
 package io.github.ticketrail.client.internal;
 
-import java.lang.System.Logger.Level;
 import java.util.concurrent.Callable;
-import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BooleanSupplier;
 import org.jspecify.annotations.Nullable;
 
-/** Warns, once for each process, of a direct call that is made inside a database transaction. */
+/** Refuses a direct call inside a database transaction, whose rollback would not take the call back. */
 public final class DirectCalls {
     private static final ThreadLocal<Boolean> IN_INBOX = new ThreadLocal<>();
-    private static final AtomicBoolean WARNED = new AtomicBoolean();
     private static volatile BooleanSupplier inFramework = () -> false;
 
     private DirectCalls() {}
@@ -29,16 +26,12 @@ public final class DirectCalls {
         }
     }
 
-    /** Returns whether the current thread is in a transaction, as far as the SDK can see. */
-    public static boolean isInTransaction() {
-        return IN_INBOX.get() != null || inFramework.getAsBoolean();
-    }
-
-    /** Logs the warning if it is due. */
-    public static void warnInTransaction(String call) {
-        if (!WARNED.get() && isInTransaction() && !WARNED.getAndSet(true)) {
-            System.getLogger("io.github.ticketrail.client").log(Level.WARNING, "a direct call inside a transaction takes effect "
-                    + "even if the transaction rolls back; use the Outbox, or return a Commit from a handler: " + call.strip());
+    /** Throws {@link IllegalStateException} if the current thread is in a transaction, as far as the SDK can see. */
+    public static void requireNoTransaction(String operation) {
+        boolean inInbox = IN_INBOX.get() != null;
+        if (inInbox || inFramework.getAsBoolean()) {
+            throw new IllegalStateException("a direct " + operation + " inside a transaction would survive its rollback; use the Outbox, or "
+                    + (inInbox ? "return a Commit" : "make the call after the commit"));
         }
     }
 }
