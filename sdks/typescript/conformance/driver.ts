@@ -23,7 +23,7 @@ import {
 import { Pool, type PoolClient } from "pg";
 
 import { hook, install, schedule, throughOutbox } from "./applications.js";
-import { commitOf, contextOf, errorOf, messageOf, print, refOf, type Command, type Input } from "./protocol.js";
+import { commitOf, contextOf, errorOf, messageOf, print, refOf, sentOf, type Command, type Input } from "./protocol.js";
 import { follow, participate, stubbornHandlersEnded, type Effect } from "./script.js";
 import { together, writeOf } from "./together.js";
 
@@ -51,7 +51,15 @@ async function obey(command: Command): Promise<object> {
     const tokenProvider = command.token_provider ? cachingProvider(command.token_provider) : uncached;
     const hooks = command.hooks ? [hook] : [];
     connected = {
-      client: new Client({ addresses, namespace, token, tokenProvider, caFile, timeoutMs, hooks }),
+      client: new Client({
+        addresses,
+        namespace,
+        token: token ?? undefined,
+        tokenProvider,
+        caFile: caFile ?? undefined,
+        timeoutMs,
+        hooks,
+      }),
       command,
     };
     return {};
@@ -69,7 +77,7 @@ async function obey(command: Command): Promise<object> {
       const [queue, messages] = [client.queue(command.queue), command.messages.map(messageOf)];
       let results = await queue.sendMany(messages);
       for (let time = 1; time < (command.times ?? 1); time++) results = await queue.sendMany(messages);
-      return { results: results.map((result) => (result instanceof RefusedError ? { reason: result.reason } : result)) };
+      return { results: results.map((result) => (result instanceof RefusedError ? { reason: result.reason } : sentOf(result))) };
     }
     case "commit":
       await client.commit(commitOf(command));

@@ -22,7 +22,7 @@ interface Payload {
 interface Message extends Payload {
   delay_ms?: number;
   group?: string;
-  dedup_id?: string;
+  dedup_id?: string | null;
   priority?: number;
   max_attempts?: number;
   headers?: Headers;
@@ -71,10 +71,10 @@ export type Command = { traceparent?: string } & (
       do: "connect";
       addresses: string[];
       namespace: string;
-      token?: string;
+      token?: string | null;
       token_function?: string;
       token_provider?: string;
-      ca_file?: string;
+      ca_file?: string | null;
       timeout_ms?: number;
       hooks?: boolean;
     }
@@ -154,7 +154,11 @@ export interface Input {
 }
 
 export function messageOf({ body, delay_ms, group, dedup_id, priority, max_attempts, headers }: Message): NewMessage {
-  return { body, delayMs: delay_ms, group, dedupId: dedup_id, priority, maxAttempts: max_attempts, headers };
+  return { body, delayMs: delay_ms, group, dedupId: dedup_id ?? undefined, priority, maxAttempts: max_attempts, headers };
+}
+
+export function sentOf({ id, duplicate }: { id: string; duplicate: boolean }): object {
+  return { id, duplicate };
 }
 
 export function startOf({ headers, priority, deadline_ms }: Extract<Change, { do: "start" }>): StartOptions {

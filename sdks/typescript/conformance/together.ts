@@ -3,14 +3,14 @@
 import { context } from "@opentelemetry/api";
 import { UnknownError, type Client } from "@ticketrail/client";
 
-import { contextOf, errorOf, eventOf, messageOf, print, startOf, type Write } from "./protocol.js";
+import { contextOf, errorOf, eventOf, messageOf, print, sentOf, startOf, type Write } from "./protocol.js";
 
 /** The function that makes this call. */
 export function writeOf(client: Client, write: Write, signal?: AbortSignal): () => Promise<object> {
   switch (write.do) {
     case "send": {
       const [queue, options] = [client.queue(write.queue), { ...messageOf(write.message), signal }];
-      return () => queue.send(write.message.body, options);
+      return () => queue.send(write.message.body, options).then(sentOf);
     }
     case "publish": {
       const [topic, options] = [client.topic(write.topic), { ...eventOf(write.event), signal }];

@@ -56,13 +56,13 @@ export function encode(value: unknown, contentType?: string, codec?: Codec): { b
   if (ArrayBuffer.isView(value)) {
     return { body: new Uint8Array(value.buffer, value.byteOffset, value.byteLength).slice(), contentType: contentType ?? "" };
   }
-  if (typeof value === "string" && contentType?.startsWith("text/")) return { body: encoder.encode(value), contentType };
   try {
     refuseLazy(value);
   } catch (cause) {
     throw new ConfigError(`expected data to send, but ${textOf(cause)}`, { cause });
   }
   if (codec) return { body: codec.encode(value), contentType: contentType ?? codec.contentType };
+  if (typeof value === "string" && contentType?.startsWith("text/")) return { body: encoder.encode(value), contentType };
   let json;
   try {
     json = stringify(value);

@@ -1,5 +1,5 @@
 import { checkCommit, type Commit, type Committed } from "./commit.js";
-import { CALL, checkClientOptions } from "./options.js";
+import { CALL, checkOptions, CLIENT } from "./options.js";
 import { Outbox, type OutboxOptions } from "./outbox.js";
 import type { Database } from "./outbox/adapters.js";
 import { Queue } from "./queue.js";
@@ -19,7 +19,7 @@ export class Client {
 
   /** @throws ConfigError if an option is unknown, or its value is not valid. */
   constructor(options: ClientOptions = {}) {
-    checkClientOptions(options);
+    checkOptions("a client", options, CLIENT);
     const settings = resolveSettings(options);
     this.namespace = settings.namespace;
     this.#core = new Core(settings, options);
@@ -61,15 +61,15 @@ export class Client {
 
   /** Lists all schedules of the namespace, by name. Each has at most one of its next runs. */
   async schedules(options: CallOptions = {}): Promise<ScheduleInfo[]> {
-    this.#core.check("schedules", options, CALL);
+    checkOptions("schedules", options, CALL);
     return listSchedules(this.#core.rpc, options);
   }
 
   /** Makes several changes in one atomic step. If one is refused, nothing happens. */
   async commit(commit: Commit, options: CallOptions = {}): Promise<Committed> {
     const { rpc } = this.#core;
-    this.#core.check("commit", options, CALL);
-    checkCommit(this.#core.warnOnce, commit);
+    checkOptions("commit", options, CALL);
+    checkCommit(commit);
     const request = commitRequest(this.namespace, commit, rpc.codec);
     const reply = await this.#core.send("commit", "", countOf(request), (headers) => {
       addCommitHeaders(request, headers);

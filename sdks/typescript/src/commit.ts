@@ -1,6 +1,6 @@
 import { ConfigError } from "./errors.js";
 import { isThenable } from "./lazy.js";
-import { CANCEL, checkOptions, EVENT, MESSAGE, SIGNAL, START, type Warn } from "./options.js";
+import { CANCEL, checkOptions, EVENT, MESSAGE, SIGNAL, START } from "./options.js";
 import type { NewMessage, Sent } from "./queue.js";
 import type { CancelOptions, SignalOptions, Started, StartOptions } from "./saga.js";
 import type { EventOptions, Published } from "./topic.js";
@@ -29,9 +29,6 @@ export interface Committed {
   readonly started: readonly Started[];
 }
 
-/** The commits that were given to `withCommit`. */
-const wrapped = new WeakSet<object>();
-
 /** A handler's output together with a commit. Make it with {@link withCommit}. */
 export class WithCommit {
   /** The handler's output. */
@@ -41,7 +38,6 @@ export class WithCommit {
 
   /** @internal */
   constructor(commit: Commit, output: unknown) {
-    if (typeof commit === "object" && commit !== null) wrapped.add(commit);
     this.commit = commit;
     this.output = output;
   }
@@ -84,30 +80,10 @@ function hasTexts(value: unknown, names: string[]): boolean {
   return names.every((name) => typeof (value as Record<string, unknown> | null | undefined)?.[name] === "string");
 }
 
-/**
- * @internal Whether a value is a commit that is not in `withCommit`: `certainly` if it has changes and nothing that a commit lacks,
- * or is a copy of what `withCommit` makes of one; `perhaps` if it also has other data.
- */
-export function isBareCommit(value: unknown): "certainly" | "perhaps" | undefined {
-  if (typeof value !== "object" || value === null) return undefined;
-  const inner = Object.hasOwn(value, "output") ? (value as Partial<WithCommit>).commit : undefined;
-  const found = [value, inner].filter(hasChanges) as object[];
-  if (found.length === 0) return undefined;
-  return (inner && found.includes(inner) && wrapped.has(inner)) || found.some(isOnlyCommit) ? "certainly" : "perhaps";
-}
-
-function isOnlyCommit(value: object): boolean {
-  return Object.entries(value).every(([part, entries]: [string, unknown]) => {
-    if (!Object.hasOwn(PARTS, part)) return false;
-    const [address, fields, options] = PARTS[part as keyof Commit];
-    const names = [...address, ...fields, ...options];
-    const isEntry = (entry: object) =>
-      hasTexts(entry, address) &&
-      isChange(entry) &&
-      fields.every((name) => name in entry) &&
-      Object.keys(entry).every((name) => names.includes(name));
-    return entries === undefined || (Array.isArray(entries) && entries.every(isEntry));
-  });
+/** @internal Whether a value has changes that are not in `withCommit`, or is a copy of what that function makes. */
+export function isBareCommit(value: unknown): boolean {
+  if (typeof value !== "object" || value === null) return false;
+  return hasChanges(value) || (Object.hasOwn(value, "output") && hasChanges((value as Partial<WithCommit>).commit));
 }
 
 /** Whether a value has a part of a commit, with a change in it. */
@@ -124,18 +100,12 @@ function isChange(value: unknown): boolean {
   return isMessage || hasTexts(value, ["definition", "id"]);
 }
 
-/** @internal Refuses a commit that has changes outside its parts, since they would be lost. It warns of other unknown names. */
-export function checkCommit(warn: Warn, commit: Commit): void {
+/** @internal Refuses a commit with an unknown part or option. */
+export function checkCommit(commit: Commit): void {
   if (isThenable(commit)) throw new ConfigError("expected a commit, but got a promise; await it first");
   const parts = Object.keys(PARTS) as (keyof Commit)[];
-  const refuse = (found: string) => new ConfigError(`expected the changes of a commit in ${parts.join(", ")}, but ${found}`);
-  if (isChange(commit) && !hasChanges(commit)) throw refuse("got a single change");
-  for (const [name, value] of Object.entries(commit) as [string, unknown][]) {
-    if (!Object.hasOwn(PARTS, name) && [value].flat().some((one) => isChange(one) || hasChanges(one)))
-      throw refuse(`it has some in ${name}`);
-  }
-  checkOptions(warn, "a commit", commit, [parts]);
-  for (const part of parts) for (const entry of commit[part] ?? []) checkOptions(warn, `a commit's ${part}`, entry, PARTS[part]);
+  checkOptions("a commit", commit, parts);
+  for (const part of parts) for (const entry of commit[part] ?? []) checkOptions(`a commit's ${part}`, entry, ...PARTS[part]);
 }
 
 /** Return this from a handler to make changes in one atomic step with the ack. */

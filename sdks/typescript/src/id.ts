@@ -15,6 +15,18 @@ export function distinct<T extends string | undefined>(name: string, id: T): T {
   return id;
 }
 
+/** As {@link distinct}, for an id that may be left out. The server would take an empty one for none. */
+export function optionalId(name: string, id: string | undefined): string | undefined {
+  return distinct(name, notEmpty(name, id));
+}
+
+/** Refuses what a template, a form or a database leaves in place of a missing value. */
+export function notEmpty(name: string, text: string | null | undefined): string | undefined {
+  if (text === "" || text === null)
+    throw new ConfigError(`${name} is ${text === "" ? "empty" : "null"}; give it a value, or leave it unset`);
+  return text;
+}
+
 function problemOf(id: unknown): string | undefined {
   if (typeof id === "string") return LONE_SURROGATE.test(id) ? "has half of a surrogate pair" : undefined;
   if (typeof id === "number") return Math.abs(id) <= Number.MAX_SAFE_INTEGER ? undefined : `is the inexact number ${id}`;

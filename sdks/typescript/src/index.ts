@@ -6,7 +6,7 @@ export type { Hook, Operation, Outgoing } from "./hook.js";
 export type { MessageRef, MessageResult, ResultOptions } from "./message.js";
 export { installSchema, Outbox, type OutboxOptions, type OutboxQueue, type OutboxSaga, type OutboxTopic } from "./outbox.js";
 export type { Database, Queryable } from "./outbox/adapters.js";
-export type { MarkedHandler, MessageOptions, NewMessage, Queue, QueueCounts, Sent, WorkOptions } from "./queue.js";
+export type { First, MarkedHandler, MessageOptions, NewMessage, Queue, QueueCounts, Sent, WorkOptions } from "./queue.js";
 export type { CancelOptions, LookOptions, SignalOptions, StartOptions, WaitOptions } from "./saga.js";
 export type { Cancelled, Saga, SagaFailure, SagaInfo, SagaPhase, Started } from "./saga.js";
 export type { Call } from "./saga/call.js";

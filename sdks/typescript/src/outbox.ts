@@ -3,7 +3,7 @@ import { toBinary } from "@bufbuild/protobuf";
 import type { Commit } from "./commit.js";
 import { aroundSend, type Operation } from "./hook.js";
 import { INBOX_TABLES, install, OUTBOX_TABLES } from "./install.js";
-import { CANCEL, EVENT, MESSAGE, OUTBOX, SIGNAL, START } from "./options.js";
+import { CANCEL, checkOptions, EVENT, MESSAGE, OUTBOX, SIGNAL, START } from "./options.js";
 import { runnerOf, type Database } from "./outbox/adapters.js";
 import { inserterOf } from "./outbox/insert.js";
 import { BODY_MAX, checkLimits } from "./outbox/limits.js";
@@ -60,7 +60,7 @@ export class Outbox {
 
   /** @internal */
   constructor(core: Core, transaction: Database, options: OutboxOptions) {
-    core.check("the outbox", options, OUTBOX);
+    checkOptions("the outbox", options, OUTBOX);
     this.#core = core;
     this.#insert = inserterOf(transaction);
     this.#bodyMax = wholeInRange("maxBodyBytes", options.maxBodyBytes, 1, 4 << 20) ?? BODY_MAX;
@@ -99,7 +99,7 @@ export class Outbox {
   }
 
   #checked<T extends object>(operation: Operation, options: T | undefined, known: readonly string[]): T | undefined {
-    this.#core.check(`the outbox's ${operation}`, options, known);
+    checkOptions(`the outbox's ${operation}`, options, known);
     return options;
   }
 

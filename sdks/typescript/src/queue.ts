@@ -2,7 +2,7 @@ import { decoderOf, type DecodeOptions } from "./body.js";
 import type { RefusedError } from "./errors.js";
 import { cancelMessage, rescheduleMessage, waitForResult } from "./message.js";
 import type { MessageRef, MessageResult, ResultOptions } from "./message.js";
-import { CALL, checkTransaction, DECODE, MESSAGE, RESULT, WORKER } from "./options.js";
+import { CALL, checkOptions, DECODE, MESSAGE, RESULT, WORKER } from "./options.js";
 import { addHeaders, callOptions, newMessage, orThrow, sentOf, unreadable } from "./requests.js";
 import type { Options } from "./rpc/rpc.js";
 import { markedWork } from "./saga/markers.js";
@@ -42,7 +42,7 @@ export interface MessageOptions {
   tags?: Readonly<Record<string, string>> | undefined;
   /** Headers for the handler. */
   headers?: Readonly<Record<string, string>> | undefined;
-  /** Default: `application/json`, and none for bytes. With `text/…`, a string is sent as it is. */
+  /** Default: the codec's or `application/json`, and none for bytes. With `text/…` and no codec, a string is sent as it is. */
   contentType?: string | undefined;
 }
 
@@ -58,6 +58,20 @@ export interface Sent {
   readonly id: string;
   /** Whether the queue remembered the dedup id, and added nothing. `id` is then that of the first message. */
   readonly duplicate: boolean;
+  /** What became of the first message, if this one is a duplicate. */
+  readonly first?: First;
+}
+
+/** What became of the first message with a dedup id. */
+export interface First {
+  /** Its state, or how it ended. `unknown` is a state of a newer server. */
+  readonly state: "delayed" | "ready" | "blocked" | "leased" | "acked" | "deadLettered" | "expired" | "dropped" | "unknown";
+  /** Whether the work will not be done: it is a dead letter, has expired or was dropped. Cancel a dead letter to free its dedup id. */
+  readonly isDead: boolean;
+  /** Where a dead letter is now; otherwise empty. */
+  readonly deadLetterQueue: string;
+  /** Why it is a dead letter: `attempts`, `rejected`, `expired`, `group` or `held`; otherwise empty. */
+  readonly deadLetterReason: string;
 }
 
 /** The options of {@link Queue.work}. */
@@ -95,7 +109,7 @@ export class Queue<Body = unknown> {
 
   /** Sends a message: bytes as they are, anything else as JSON. If the queue is full, it waits for room until its deadline. */
   async send(body: Body, options: MessageOptions & CallOptions = {}): Promise<Sent> {
-    this.#core.check("send", options, MESSAGE, CALL);
+    checkOptions("send", options, MESSAGE, CALL);
     const message = newMessage(body, options, this.#core.rpc.codec);
     const alone = (left: Options) => this.#enqueue([message], ({ results }) => orThrow(sentOf(results[0])), left);
     return this.#core.send("send", this.name, 1, (headers) => {
@@ -109,8 +123,8 @@ export class Queue<Body = unknown> {
    * others, and does not reject the promise. To send all or none, use `client.commit`.
    */
   async sendMany(messages: readonly NewMessage<Body>[], options: CallOptions = {}): Promise<(Sent | RefusedError)[]> {
-    this.#core.check("sendMany", options, CALL);
-    for (const message of messages) this.#core.check("a message", message, MESSAGE);
+    checkOptions("sendMany", options, CALL);
+    for (const message of messages) checkOptions("a message", message, MESSAGE);
     if (messages.length === 0) return [];
     const encoded = messages.map((message) => newMessage(message.body, message, this.#core.rpc.codec));
     return this.#core.send("send", this.name, encoded.length, (headers) => {
@@ -124,25 +138,25 @@ export class Queue<Body = unknown> {
    * `outcome_retention`. Refused with `MESSAGE_NOT_FOUND` if the message has ended otherwise, as by a cancel.
    */
   async result<T = unknown>(message: MessageRef, options: ResultOptions<T> = {}): Promise<MessageResult<T> | undefined> {
-    this.#core.check("result", options, RESULT);
+    checkOptions("result", options, RESULT);
     return waitForResult(this.#core.rpc, this.name, message, options);
   }
 
   /** Deletes a message, and says whether there was one. Refused with `TOO_LATE` if a worker has it. */
   async cancel(message: MessageRef, options: CallOptions = {}): Promise<boolean> {
-    this.#core.check("cancel", options, CALL);
+    checkOptions("cancel", options, CALL);
     return cancelMessage(this.#core.rpc, this.name, message, options);
   }
 
   /** Makes a message ready `delayMs` from now. Refused with `TOO_LATE` if a worker has it, or with `MESSAGE_NOT_FOUND`. */
   async reschedule(message: MessageRef, delayMs: number, options: CallOptions = {}): Promise<void> {
-    this.#core.check("reschedule", options, CALL);
+    checkOptions("reschedule", options, CALL);
     return rescheduleMessage(this.#core.rpc, this.name, message, delayMs, options);
   }
 
   /** Counts its messages. */
   async counts(options: CallOptions = {}): Promise<QueueCounts> {
-    this.#core.check("counts", options, CALL);
+    checkOptions("counts", options, CALL);
     const { rpc } = this.#core;
     const request = () => ({ namespace: rpc.settings.namespace, queue: this.name });
     const stats = await rpc.call(
@@ -159,8 +173,7 @@ export class Queue<Body = unknown> {
    * unavailable cluster, but rejects if the server refuses it, as for a wrong token.
    */
   async work<T = Body>(handler: Handler<T>, options: WorkOptions<T> = {}): Promise<void> {
-    checkTransaction("a worker", options);
-    this.#core.check("a worker", options, WORKER, DECODE, ["timeoutMs"]);
+    checkOptions("a worker", options, WORKER, DECODE, ["timeoutMs"]);
     const timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS);
     return runWorker(
       this.#core,
@@ -180,8 +193,7 @@ export class Queue<Body = unknown> {
     handler: MarkedHandler<T, Db>,
     options: WorkOptions<T> = {},
   ): Promise<void> {
-    checkTransaction("a worker", options, inbox);
-    this.#core.check("a worker", options, WORKER, DECODE, ["timeoutMs"]);
+    checkOptions("a worker", options, WORKER, DECODE, ["timeoutMs"]);
     const timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS) ?? 60_000;
     const work = markedWork(inbox, handler, decoderOf(options.decode, this.#core.rpc.codec), timeoutMs);
     const run = () => runWorker(this.#core, { queues: [this.name], connections: inbox.connections }, options, work);

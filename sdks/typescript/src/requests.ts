@@ -4,10 +4,9 @@ import { create, type MessageInitShape } from "@bufbuild/protobuf";
 
 import { encode, encodeOutput, type Codec } from "./body.js";
 import type { Commit } from "./commit.js";
-import { UnknownError, type RefusedError } from "./errors.js";
-import { distinct } from "./id.js";
-import { checkContentType } from "./options.js";
-import type { MessageOptions, Sent } from "./queue.js";
+import { ConfigError, UnknownError, type RefusedError } from "./errors.js";
+import { distinct, optionalId } from "./id.js";
+import type { First, MessageOptions, Sent } from "./queue.js";
 import type { Options } from "./rpc/rpc.js";
 import { itemRefusal } from "./rpc/status.js";
 import type { Cancelled, CancelOptions, SagaPhase, SignalOptions, Started, StartOptions } from "./saga.js";
@@ -28,26 +27,16 @@ export function callOptions({ signal, timeoutMs }: CallOptions): Options {
   return { signal, timeoutMs, headers: withSpan() };
 }
 
-export function encodeBody(
-  value: unknown,
-  options: Pick<MessageOptions, "contentType">,
-  codec: Codec | undefined,
-): ReturnType<typeof encode> {
-  const encoded = encode(value, options.contentType, codec);
-  checkContentType(options, encoded.contentType);
-  return encoded;
-}
-
 export function newMessage(body: unknown, options: MessageOptions, codec: Codec | undefined): wire.NewMessage {
   return create(wire.NewMessageSchema, {
-    ...encodeBody(body, options, codec),
+    ...encode(body, options.contentType, codec),
     type: options.type,
     tags: tagsOf(options),
     headers: present(options.headers),
     available: availableOf(options),
-    group: distinct("group", options.group),
+    group: optionalId("group", options.group),
     priority: wholeInRange("priority", options.priority, 0, 9),
-    dedupId: distinct("dedupId", options.dedupId),
+    dedupId: optionalId("dedupId", options.dedupId),
     ttl: toDuration(inRange("ttlMs", options.ttlMs, 1, DELAY_MAX_MS)),
     retry: retryPolicy(options),
   });
@@ -55,8 +44,9 @@ export function newMessage(body: unknown, options: MessageOptions, codec: Codec 
 
 function availableOf({ delayMs, availableAt }: MessageOptions): MessageInitShape<typeof wire.NewMessageSchema>["available"] {
   const delay = toDuration(inRange("delayMs", delayMs, 0, DELAY_MAX_MS));
+  const time = toTimestamp("availableAt", availableAt);
+  if (delay && time) throw new ConfigError("expected either delayMs or availableAt, but got both");
   if (delay) return { case: "delay", value: delay };
-  const time = toTimestamp("availableAt", availableAt ?? undefined);
   return time && { case: "availableAt", value: time };
 }
 
@@ -91,18 +81,18 @@ function retryPolicy({ maxAttempts, backoffBaseMs, backoffCapMs }: MessageOption
 
 export function newEvent(body: unknown, options: EventOptions, codec: Codec | undefined): wire.NewEvent {
   return create(wire.NewEventSchema, {
-    ...encodeBody(body, options, codec),
+    ...encode(body, options.contentType, codec),
     type: options.type,
     tags: tagsOf(options),
     headers: present(options.headers),
-    eventId: distinct("id", options.id),
-    aggregateId: distinct("aggregateId", options.aggregateId),
+    eventId: optionalId("id", options.id),
+    aggregateId: optionalId("aggregateId", options.aggregateId),
     version: BigInt(wholeInRange("version", options.version, 0, Number.MAX_SAFE_INTEGER) ?? 0),
   });
 }
 
 export function startRequest(saga: Key, input: unknown, options: StartOptions, codec: Codec | undefined): wire.StartSagaRequest {
-  const { body, contentType } = encodeBody(input, options, codec);
+  const { body, contentType } = encode(input, options.contentType, codec);
   return create(wire.StartSagaRequestSchema, {
     saga,
     input: body,
@@ -173,7 +163,22 @@ export function unreadable(expected: string): UnknownError {
 export function sentOf(result: wire.EnqueueResult | undefined): Sent | RefusedError {
   if (result?.outcome.case === "error") return itemRefusal(result.outcome.value);
   if (result?.outcome.case !== "enqueued") throw unreadable("a result for each message");
-  return { id: result.outcome.value.messageId, duplicate: result.outcome.value.duplicate };
+  const { messageId: id, duplicate, first } = result.outcome.value;
+  return first ? { id, duplicate, first: firstOf(first) } : { id, duplicate };
+}
+
+/** Both are in the order of their numbers on the wire. */
+const FIRST_STATES = ["unknown", "delayed", "ready", "blocked", "leased", "acked", "deadLettered", "expired", "dropped"] as const;
+const DEAD_LETTER_REASONS = ["", "attempts", "rejected", "expired", "group", "held"];
+
+function firstOf(first: wire.FirstMessage): First {
+  const state = FIRST_STATES[first.state] ?? "unknown";
+  return {
+    state,
+    isDead: state === "deadLettered" || state === "expired" || state === "dropped",
+    deadLetterQueue: first.deadLetterQueue,
+    deadLetterReason: DEAD_LETTER_REASONS[first.deadLetterReason] ?? "",
+  };
 }
 
 export function publishedOf(result: wire.PublishResult | undefined): Published | RefusedError {

@@ -1,6 +1,6 @@
 import { decodeOutput, type Format } from "./body.js";
 import { distinct } from "./id.js";
-import { CALL, CANCEL, LOOK, SIGNAL, START } from "./options.js";
+import { CALL, CANCEL, checkOptions, LOOK, SIGNAL, START } from "./options.js";
 import { pollUntil } from "./poll.js";
 import {
   addHeaders,
@@ -122,7 +122,7 @@ export class Saga<Input = unknown> {
 
   /** Starts a saga. A second start with the same id and input changes nothing; one with another input is refused. */
   async start(id: string, input: Input, options: StartOptions & CallOptions = {}): Promise<Started> {
-    this.#core.check("start", options, START, CALL);
+    checkOptions("start", options, START, CALL);
     const request = startRequest(this.#key(id), input, options, this.#rpc.codec);
     const alone = (left: Options) => this.#rpc.write(SagaService.method.startSaga, request, startedOf, left);
     return this.#core.send("start", this.definition, 1, (headers) => {
@@ -133,8 +133,8 @@ export class Saga<Input = unknown> {
 
   /** Ends a step that waits for a signal: as done, or as failed with `options.failure`. */
   async signal(id: string, step: string, options: SignalOptions & CallOptions = {}): Promise<void> {
-    this.#core.check("signal", options, SIGNAL, CALL);
-    this.#core.check("a signal's failure", options.failure, ["code", "text"]);
+    checkOptions("signal", options, SIGNAL, CALL);
+    checkOptions("a signal's failure", options.failure, ["code", "text"]);
     const request = signalRequest(this.#key(id), step, options, this.#rpc.codec);
     await this.#core.send("signal", this.definition, 1, () =>
       this.#rpc.write(SagaService.method.completeStep, request, () => undefined, callOptions(options)),
@@ -146,7 +146,7 @@ export class Saga<Input = unknown> {
    * becomes stuck instead of being undone; the result's `phase` tells the two apart.
    */
   async cancel(id: string, options: CancelOptions & CallOptions = {}): Promise<Cancelled> {
-    this.#core.check("cancel", options, CANCEL, CALL);
+    checkOptions("cancel", options, CANCEL, CALL);
     const request = cancelRequest(this.#key(id), options);
     return this.#core.send("cancel", this.definition, 1, () =>
       this.#rpc.write(SagaService.method.cancelSaga, request, cancelledOf, callOptions(options)),
@@ -155,13 +155,13 @@ export class Saga<Input = unknown> {
 
   /** Shows where a saga is now. */
   async get(id: string, options: LookOptions & CallOptions = {}): Promise<SagaInfo> {
-    this.#core.check("get", options, LOOK, CALL);
+    checkOptions("get", options, LOOK, CALL);
     return this.#look(id, 0, options);
   }
 
   /** Waits until a saga is completed or compensated. Resolves to `undefined` if the time is over first; the saga goes on. */
   async wait(id: string, options: WaitOptions = {}): Promise<SagaInfo | undefined> {
-    this.#core.check("wait", options, LOOK, CALL);
+    checkOptions("wait", options, LOOK, CALL);
     const { timeoutMs = 60_000, signal, withOutputs } = options;
     return pollUntil(timeoutMs, async (waitMs) => {
       const saga = await this.#look(id, waitMs, { signal, withOutputs });

@@ -1,10 +1,11 @@
 import { create } from "@bufbuild/protobuf";
 
-import type { Codec } from "./body.js";
+import { encode, type Codec } from "./body.js";
 import { ConfigError } from "./errors.js";
-import { CALL, EVENT, MESSAGE, PAUSE, SCHEDULE } from "./options.js";
+import { notEmpty } from "./id.js";
+import { CALL, checkOptions, EVENT, MESSAGE, PAUSE, SCHEDULE } from "./options.js";
 import type { NewMessage } from "./queue.js";
-import { callOptions, encodeBody, newEvent, newMessage, searchKeysOf, unreadable } from "./requests.js";
+import { callOptions, newEvent, newMessage, searchKeysOf, unreadable } from "./requests.js";
 import type { Rpc } from "./rpc/rpc.js";
 import type { CallOptions } from "./settings.js";
 import { toDate, toTimestamp, wholeInRange } from "./time.js";
@@ -82,13 +83,11 @@ export interface Triggered {
 export class Schedule {
   /** The schedule's name. */
   readonly name: string;
-  readonly #core: Core;
   readonly #rpc: Rpc;
   readonly #key: { namespace: string; schedule: string };
 
   /** @internal */
   constructor(core: Core, name: string) {
-    this.#core = core;
     this.#rpc = core.rpc;
     this.name = name;
     this.#key = { namespace: core.rpc.settings.namespace, schedule: name };
@@ -97,42 +96,42 @@ export class Schedule {
   /** Creates the schedule, or replaces all its settings. A pause stays. */
   async put(settings: ScheduleSettings, options: CallOptions = {}): Promise<void> {
     const request = { ...this.#key, settings: settingsOf(settings, this.#rpc.codec) };
-    this.#core.check("put", options, CALL);
-    this.#core.check("a schedule", settings, SCHEDULE);
-    this.#core.check("a schedule's target", settings.target, namesOf(settings.target));
+    checkOptions("put", options, CALL);
+    checkOptions("a schedule", settings, SCHEDULE);
+    checkOptions("a schedule's target", settings.target, namesOf(settings.target));
     await this.#rpc.write(method.putSchedule, request, () => undefined, callOptions(options));
   }
 
   /** Shows it, with up to five of its next runs. */
   async get(options: CallOptions = {}): Promise<ScheduleInfo> {
-    this.#core.check("get", options, CALL);
+    checkOptions("get", options, CALL);
     const read = ({ schedule }: wire.GetScheduleResponse) => infoOf(schedule);
     return this.#rpc.call({ method: method.getSchedule, request: () => this.#key, read }, callOptions(options));
   }
 
   /** Pauses it. Runs that fall within the pause are skipped. */
   async pause(options: PauseOptions & CallOptions = {}): Promise<void> {
-    this.#core.check("pause", options, PAUSE, CALL);
+    checkOptions("pause", options, PAUSE, CALL);
     const pause = { reason: options.reason, until: toTimestamp("until", options.until) };
     await this.#rpc.write(method.pauseSchedule, { ...this.#key, pause }, () => undefined, callOptions(options));
   }
 
   /** Ends its pause. */
   async resume(options: CallOptions = {}): Promise<void> {
-    this.#core.check("resume", options, CALL);
+    checkOptions("resume", options, CALL);
     await this.#rpc.write(method.resumeSchedule, this.#key, () => undefined, callOptions(options));
   }
 
   /** Starts a run now, even during a pause. Refused with `RUN_UNFINISHED` if `overlap` forbids it. */
   async trigger(options: CallOptions = {}): Promise<Triggered> {
-    this.#core.check("trigger", options, CALL);
+    checkOptions("trigger", options, CALL);
     const read = ({ saga, messageId, eventId }: wire.TriggerScheduleResponse) => ({ id: saga?.id ?? (eventId || messageId) });
     return this.#rpc.write(method.triggerSchedule, this.#key, read, callOptions(options));
   }
 
   /** Deletes it. Work that its runs have started goes on. */
   async delete(options: CallOptions = {}): Promise<void> {
-    this.#core.check("delete", options, CALL);
+    checkOptions("delete", options, CALL);
     await this.#rpc.write(method.deleteSchedule, this.#key, () => undefined, callOptions(options));
   }
 }
@@ -155,7 +154,7 @@ function settingsOf(settings: ScheduleSettings, codec: Codec | undefined): wire.
   if (overlap === undefined) throw new ConfigError(`expected forbid, allow or replace as overlap, but got ${settings.overlap}`);
   return create(wire.ScheduleSettingsSchema, {
     expression: settings.expression,
-    timeZone: settings.timeZone,
+    timeZone: notEmpty("timeZone", settings.timeZone),
     overlap,
     catchUp: wholeInRange("catchUp", settings.catchUp, 0, 100),
     start: toTimestamp("start", settings.start),
@@ -181,7 +180,7 @@ function targetOf(target: ScheduleTarget, codec: Codec | undefined): wire.Schedu
     const event = newEvent(target.body, target, codec);
     return { case: "publish", value: create(wire.PublishSchema, { topic: target.topic, event }) };
   }
-  const { body: input, contentType } = encodeBody(target.input, target, codec);
+  const { body: input, contentType } = encode(target.input, target.contentType, codec);
   const saga = { definition: target.saga, input, contentType, searchKeys: searchKeysOf(target) };
   return { case: "saga", value: create(wire.ScheduledSagaSchema, saga) };
 }

@@ -5,6 +5,7 @@ import { createSecureContext } from "node:tls";
 import type { Codec } from "./body.js";
 import { ConfigError, textOf } from "./errors.js";
 import type { Hook } from "./hook.js";
+import { notEmpty } from "./id.js";
 import { inRange } from "./time.js";
 
 /** Where the client reports what it cannot throw, such as a lost lease. `console` and most loggers fit. */
@@ -13,7 +14,10 @@ export interface Logger {
   warn(message: string): void;
 }
 
-/** The settings of a client. What is absent comes from the environment. */
+/**
+ * The settings of a client. What is absent comes from the environment. An empty text or `null` is refused, as is an empty variable.
+ * For a token or a file, `"none"` means that there is none.
+ */
 export interface ClientOptions {
   /** `HOST:PORT` or a URL, for any nodes of the cluster. Default: `TICKETRAIL_ADDR`, or `127.0.0.1:50000`. */
   addresses?: string | readonly string[] | undefined;
@@ -86,29 +90,36 @@ export const TIMEOUT_MAX_MS = 300_000;
 /** @internal */
 export function resolveSettings(options: ClientOptions): Settings {
   const env = options.env ?? process.env;
-  const variable = (name: string) => (env[`TICKETRAIL_${name}`] === "" ? undefined : env[`TICKETRAIL_${name}`]);
+  const variable = (name: string) => notEmpty(`TICKETRAIL_${name}`, env[`TICKETRAIL_${name}`]);
+  const optional = (given: string | undefined, name: string) => {
+    const value = given ?? variable(name);
+    return value === "none" ? undefined : value;
+  };
+  for (const [name, value] of Object.entries(options)) notEmpty(name, value as string);
   const given = options.addresses ?? variable("ADDR") ?? "127.0.0.1:50000";
   const addresses = (typeof given === "string" ? given.split(",") : given).map((address) => address.trim()).filter(Boolean);
   if (addresses.length === 0) throw new ConfigError("expected at least one address of a server, but got none");
 
   const hasTokenProvider = options.tokenProvider !== undefined;
-  const fixedToken = options.token ?? (options.tokenFile === undefined ? variable("TOKEN") : undefined);
+  // Any of the three options replaces both variables.
+  const otherwise = (options.tokenProvider ?? options.token ?? options.tokenFile) === undefined ? undefined : "none";
+  const fixedToken = optional(options.token ?? otherwise, "TOKEN");
+  const tokenFile = optional(options.tokenFile ?? otherwise, "TOKEN_FILE");
   const files = {
-    token: hasTokenProvider || fixedToken !== undefined ? undefined : (options.tokenFile ?? variable("TOKEN_FILE")),
-    ca: options.caFile ?? variable("TLS_CA"),
-    cert: options.certFile ?? variable("TLS_CERT"),
-    key: options.keyFile ?? variable("TLS_KEY"),
+    token: hasTokenProvider || fixedToken !== undefined ? undefined : tokenFile,
+    ca: optional(options.caFile, "TLS_CA"),
+    cert: optional(options.certFile, "TLS_CERT"),
+    key: optional(options.keyFile, "TLS_KEY"),
   };
   const ca = readText("a CA file", files.ca);
   const cert = readText("a certificate file", files.cert);
   const key = readText("a key file", files.key);
   const isEncrypted = (ca ?? cert ?? key) !== undefined || addresses.some((address) => /^https:/i.test(address));
   const token = hasTokenProvider ? undefined : (fixedToken ?? readText("a token file", files.token));
-  const namespace = options.namespace ?? variable("NAMESPACE") ?? "";
   return {
     origins: [...new Set(addresses.map((address) => originOf(address, isEncrypted)))],
     followHints: checkFollowHints(options.followHints, variable("FOLLOW_HINTS")),
-    namespace: namespace === "" ? "default" : namespace,
+    namespace: options.namespace ?? variable("NAMESPACE") ?? "default",
     token: token === undefined ? undefined : checkToken(token),
     tls: isEncrypted ? checkTls(ca, cert, key) : undefined,
     timeoutMs: inRange("timeoutMs", options.timeoutMs, 1, TIMEOUT_MAX_MS) ?? 30_000,

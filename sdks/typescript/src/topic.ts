@@ -1,4 +1,4 @@
-import { CALL, EVENT } from "./options.js";
+import { CALL, checkOptions, EVENT } from "./options.js";
 import { addHeaders, newEvent, orThrow, publishedOf } from "./requests.js";
 import type { Options } from "./rpc/rpc.js";
 import type { CallOptions } from "./settings.js";
@@ -45,7 +45,7 @@ export class Topic {
 
   /** Publishes an event: bytes as they are, anything else as JSON. */
   async publish(body: unknown, options: EventOptions & CallOptions = {}): Promise<Published> {
-    this.#core.check("publish", options, EVENT, CALL);
+    checkOptions("publish", options, EVENT, CALL);
     const { rpc } = this.#core;
     const event = newEvent(body, options, rpc.codec);
     const alone = (left: Options) =>

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Client, TaskError, withCommit, type Call } from "@ticketrail/client";
+import { Client, progressOf, TaskError, withCommit, type Call } from "@ticketrail/client";
 import { runHandler, runStep } from "@ticketrail/client/testing";
 import { z } from "zod";
 
@@ -117,7 +117,21 @@ test("an output that cannot be encoded says what to do", async () => {
 test("an error as the output of a commit is thrown, and a deeper one is not", async () => {
   const both = withCommit({ enqueue: [{ queue: "next", body: 1 }] }, new RangeError("no"));
   assert.deepEqual(await runHandler(() => both, {}), { verdict: "retry", code: "RangeError", text: "no" });
-  assert.equal((await runHandler(() => Promise.allSettled([Promise.reject(new Error("no"))]), {})).verdict, "ack");
+  assert.equal((await runHandler(() => Promise.allSettled([Promise.reject(new Error("no"))]), {})).code, "OUTPUT");
+});
+
+test("a handler is tested with its codec, which also gets a text", async () => {
+  const codec = {
+    contentType: "text/x-reversed",
+    encode: (value: unknown) => bytes(value as string).reverse(),
+    decode: (body: Uint8Array) => Buffer.from(body).reverse().toString(),
+  };
+  const look = (input: string, call: Call) =>
+    [Buffer.from(call.task.body).toString(), input, call.output("a"), call.ownOutput(), progressOf(call.task).earlier()].join();
+  const given = { codec, outputs: { a: "cd" }, ownOutput: "ef", progress: "gh", undo: true };
+  for (const task of [{}, { contentType: "text/plain" }]) {
+    assert.equal((await runStep(look, "ab", { ...given, task })).output, "ba,ab,cd,ef,gh");
+  }
 });
 
 test("a step gets its keys and outputs", async () => {

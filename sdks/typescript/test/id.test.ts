@@ -37,3 +37,9 @@ test("an id with a text of its own is accepted", () => {
   const values = ["[object Object]", "z\u{1f600}", 9001, 2n ** 64n, new URL("urn:order:9001")];
   for (const commit of values.flatMap(commitsWith)) assert.equal(commitRequest("shop", commit, undefined).namespace, "shop");
 });
+
+test("an empty or null id is refused, where the server would take it for none", () => {
+  for (const commit of ["", null].flatMap((value) => commitsWith(value).slice(0, 4))) {
+    assert.throws(() => commitRequest("shop", commit, undefined), { name: "ConfigError", message: /^\w+ is (empty|null); / });
+  }
+});

@@ -51,8 +51,8 @@ async function node(t: TestContext, messages: Record<string, Flags>, script: Scr
     return reason === undefined ? undefined : { case: "error" as const, value: { code: Code.FailedPrecondition, reason } };
   };
   const { address } = await standIn(t, (router) => {
-    router.rpc(receive, ({ queue, moreQueues, laterStepsFirst, maxMessages, wait }, context) => {
-      transcript.push(`receive from ${[queue, ...moreQueues].join()} ${laterStepsFirst ? "by step" : "in order"}`);
+    router.rpc(receive, ({ queue, moreQueues, maxMessages, wait }, context) => {
+      transcript.push(`receive from ${[queue, ...moreQueues].join()}`);
       transcript.push(`asks for ${maxMessages}`);
       if (neverWaits) return { deliveries: left.splice(0, 1) };
       return left.length === 0 && wait?.seconds
@@ -241,11 +241,11 @@ test("only a participant asks for later steps first", async (t) => {
     .step("ship", nothing);
   await during(
     (signal) => participant.run({ signal }),
-    () => seen("receive from charge,refund,ship by step"),
+    () => seen("receive from charge,refund,ship"),
   );
   await during(
     (signal) => queue.work(nothing, { signal }),
-    () => seen("receive from q in order"),
+    () => seen("receive from q"),
   );
 });
 

@@ -180,7 +180,7 @@ test("an application whose handlers cannot run does not start", async () => {
   const pool = { connect: () => assert.fail("it connected"), on: () => undefined };
   const options = { inbox: new PostgresInbox(pool), onError: () => undefined };
   for (const decorator of [Step, Handle])
-    await assert.rejects(start([provider(decorator("q", strict))], options), /but got isolation/);
+    await assert.rejects(start([provider(decorator("q", strict))], options), /has no option isolation/);
   await assert.rejects(start([provider(Handle("q", { concurrency: 0 }))], options), /concurrency/);
   await assert.rejects(start([provider(Step("q"))], { ...options, workers: { leaseMs: 1 } }), /leaseMs/);
 });

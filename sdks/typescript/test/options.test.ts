@@ -8,6 +8,7 @@ import {
   MemoryInbox,
   Participant,
   PostgresInbox,
+  TaskError,
   withCommit,
   withOutput,
   type Commit,
@@ -28,9 +29,8 @@ function logging(hooks: Hook[] = []) {
   return { warnings, options, client: server.client(options) };
 }
 
-test("each call warns once of an unknown option, and goes on", async () => {
-  await server.apply("{ topics: { news: {} }, sagas: { order: { deadline: 1h, steps: [{ name: paid, signal: true }] } } }");
-  const { client, warnings } = logging();
+test("each call refuses an unknown option", async () => {
+  const { client } = logging();
   const odd = { jobId: "o-1", absent: undefined } as object;
   const stopped = { ...odd, signal: AbortSignal.abort() };
   const outbox = client.outbox({ query: () => Promise.resolve([{ state: "open" }]) });
@@ -47,21 +47,19 @@ test("each call warns once of an unknown option, and goes on", async () => {
     () => client.queue("odd").work(() => undefined, stopped),
     () => new Participant(client, new MemoryInbox()).step("odd", () => undefined).run(stopped),
   ];
-  for (const call of calls) {
-    await call();
-    await call();
-    assert.match(warnings.splice(0).join("\n"), /^ticketrail: .* has no option jobId, and ignores it; .*$/, String(call));
-  }
+  for (const call of calls) await refuses(call, / has no option jobId; its options are /);
+  await refuses(() => client.queue("odd").send(1, "o-1" as never), /but got a string/);
+  await assert.rejects(client.queue("odd").counts(), { reason: "QUEUE_NOT_FOUND" });
 });
 
 const unused = { connect: () => assert.fail("it connected"), on: () => undefined };
 const refuses = (call: () => unknown, message: RegExp) =>
   assert.rejects(async () => await call(), { name: "ConfigError", message });
 
-test("an option that asks for another transaction is refused, and one that changes nothing is not", async () => {
+test("an option that asks for another transaction is refused", async () => {
   const { client } = logging();
   const [queue, handler, signal] = [client.queue("strict"), () => undefined, AbortSignal.abort()];
-  const [inbox, strict] = [new PostgresInbox(unused), new PostgresInbox(unused, { isolation: "serializable" })];
+  const inbox = new PostgresInbox(unused);
   const inTransaction: ((odd: object, on: typeof inbox) => unknown)[] = [
     (odd, on) => queue.workInTransaction(on, handler, { ...odd, signal }),
     (odd, on) => new Participant(client, on, odd).stepInTransaction("strict", handler),
@@ -75,17 +73,12 @@ test("an option that asks for another transaction is refused, and one that chang
     (odd) => new Participant(client, inbox).undo("strict", handler, odd),
     (odd) => new Participant(client, inbox).step("strict", handler).run({ ...odd, signal }),
   ];
-  const levels = [{ isolation: "serializable" }, { isolationLevel: "RepeatableRead" }];
-  for (const odd of [...levels, { readOnly: true }, { accessMode: "read only" }]) {
-    for (const place of inTransaction) await refuses(() => place(odd, inbox), new RegExp(`but got ${Object.keys(odd).join()}; `));
-    for (const place of inNone) await place(odd);
+  for (const odd of [{ isolation: "serializable" }, { readOnly: true }, { accessMode: "read only" }, { transaction: true }]) {
+    const message = new RegExp(`has no option ${Object.keys(odd).join()}; `);
+    for (const place of inTransaction) await refuses(() => place(odd, inbox), message);
+    for (const place of inNone) await refuses(() => place(odd), message);
   }
-  for (const place of inNone) await refuses(() => place({ transaction: true }), /but got transaction; /);
-  for (const place of inTransaction) {
-    for (const odd of levels) await place(odd, strict);
-    await place({ isolationLevel: "READ COMMITTED", accessMode: "read write", transaction: true }, inbox);
-  }
-  await refuses(() => new PostgresInbox(unused, { isolationLevel: "serializable" } as object), /but got isolationLevel/);
+  await refuses(() => new PostgresInbox(unused, { isolationLevel: "serializable" } as object), /has no option isolationLevel/);
 });
 
 test("a client refuses every unknown option", () => {
@@ -97,31 +90,22 @@ test("a client refuses every unknown option", () => {
   assert.throws(() => new Client(server.address as never), { name: "ConfigError", message: /but got a string/ });
 });
 
-test("another spelling is refused, unless its value applies anyway", async () => {
-  const { client, warnings } = logging();
-  const queue = client.queue("spelt");
-  const send = (odd: object) => queue.sendMany([{ body: 1, ...odd }]);
-  const harmless = [
-    { content_type: "application/json" },
-    { available_at: new Date(0) },
-    { delay_ms: 0 },
-    { dedup_id: null },
-    { dedupID: "o-1", dedupId: "o-1" },
-  ];
-  for (const odd of harmless) await send(odd);
-  await queue.send(1, { timeout_ms: 30_000, transaction: "t-1" } as object);
-  assert.equal(warnings.length, harmless.length + 2);
-  for (const odd of [
-    { content_type: "text/plain" },
-    { content_type: "application/json", body: Uint8Array.of(1) },
-    { available_at: new Date(Date.now() + 3_600_000) },
-    { delay_ms: 1 },
-    { dedupID: "o-2" },
-  ]) {
-    await refuses(() => send(odd), new RegExp(`but got ${Object.keys(odd)[0]}; write `));
+test("a duplicate says what became of the first message", async () => {
+  await server.apply("queues: { twice: { outcome_retention: 1h } }");
+  const { client } = logging();
+  const [queue, message] = [client.queue("twice"), { body: 1, dedupId: "o-1" }];
+  const sent = await queue.send(1, message);
+  const ready = { state: "ready", isDead: false, deadLetterQueue: "", deadLetterReason: "" };
+  assert.deepEqual([sent.first, (await queue.send(1, message)).first], [undefined, ready]);
+  await during(
+    (signal) => queue.work(() => TaskError.permanent("NO", "no"), { signal }),
+    () => queue.result(sent),
+  );
+  const first = { state: "deadLettered", isDead: true, deadLetterQueue: "twice.dlq", deadLetterReason: "rejected" };
+  const { enqueued } = await client.commit({ enqueue: [{ ...message, queue: "twice" }] });
+  for (const again of [await queue.send(1, message), ...(await queue.sendMany([message])), ...enqueued]) {
+    assert.deepEqual(again, { id: sent.id, duplicate: true, first });
   }
-  await refuses(() => queue.send(1, { transaction: {} } as object), /client.outbox/);
-  assert.equal((await queue.counts()).ready, harmless.length + 1);
 });
 
 test("NestJS's own options cause no warning", async () => {
@@ -142,7 +126,7 @@ test("a commit with changes outside its parts is refused", async () => {
     withCommit(commit),
     Promise.resolve(commit),
   ]) {
-    await assert.rejects(logging().client.commit(wrong as Commit), { name: "ConfigError", message: /expected .*a commit/ });
+    await assert.rejects(logging().client.commit(wrong as Commit), { name: "ConfigError", message: /a commit/ });
     assert.equal((await runHandler(() => withCommit(wrong as Commit), {})).code, "COMMIT");
   }
 });
@@ -151,7 +135,7 @@ test("a commit that is returned as data fails", async () => {
   const commit: Commit = { enqueue: [{ queue: "next", body: 1 }] };
   const odd = { enqueue: [{ queue: "next", body: 1, note: "" }] };
   const cancel: Commit = { cancel: [{ definition: "order", id: "1" }] };
-  for (const output of [commit, cancel, { ...withCommit(commit), output: 7 }, { ...withCommit(odd) }]) {
+  for (const output of [commit, cancel, { ...withCommit(commit), output: 7 }, { ...withCommit(odd) }, { ...commit, total: 7 }]) {
     const { code, text = "" } = await runHandler(() => output, {});
     assert.deepEqual([code, /withCommit/.test(text)], ["OUTPUT", true]);
   }
@@ -160,26 +144,8 @@ test("a commit that is returned as data fails", async () => {
   assert.deepEqual((await runHandler(() => withCommit({}, commit), {})).output, commit);
 });
 
-test("an output that only looks like a commit is data, with a warning", async () => {
-  await server.apply("queues: { alike: { outcome_retention: 1h } }");
-  const { client, warnings } = logging();
-  const queue = client.queue("alike");
-  const outputs = [
-    { publish: [{ topic: "news", body: "text" }], author: "ada" },
-    { publish: [{ topic: "news", body: "text", title: "Hello" }] },
-    { start: [{ definition: "a noun", id: "w-1" }] },
-  ];
-  await during(
-    (signal) => queue.work((body) => body, { signal }),
-    async () => {
-      for (const output of outputs) assert.deepEqual(await queue.result(await queue.send(output)), { state: "acked", output });
-    },
-  );
-  assert.match(warnings.join("\n"), /^.*looks like a commit.*withCommit.*$/);
-});
-
-test("a step may return a response by accident, and an undo anything that JSON would change", async () => {
-  assert.deepEqual(await runStep(() => new Response("sent"), {}), { verdict: "ack" });
+test("a handler may return a response by accident, and an undo anything that JSON would change", async () => {
+  for (const run of [runHandler, runStep]) assert.deepEqual(await run(() => new Response("sent"), {}), { verdict: "ack" });
   assert.deepEqual(await runStep(() => new Set([1]), {}, { undo: true }), { verdict: "ack" });
 });
 
@@ -192,7 +158,6 @@ test("a hook's value changes the handler's result only if it is marked", async (
     [(_, next) => next().then(() => [0].push(1)), "own", 1, /^$/],
     [(_, next) => next().then(() => ({ rows: [] })), "own", 1, /^$/],
     [(_, next) => next().then(() => withOutput(7)), 7, 1, /^$/],
-    [(_, next) => next().then(() => withCommit({}, "meant")), "meant", 0, /drops the handler's commit/],
     [(_, next) => next().then(() => withCommit({ enqueue: [] }, "meant")), "meant", 0, /^$/],
   ];
   let handle: Hook["handle"];
@@ -209,6 +174,8 @@ test("a hook's value changes the handler's result only if it is marked", async (
         assert.equal((await next.counts()).ready, 1 + followUps);
         assert.match(warnings.splice(0).join(), warning);
       }
+      handle = (_, next) => next().then(() => withCommit({}, "meant"));
+      assert.match(JSON.stringify(await queue.result(await queue.send("dropped"))), /"COMMIT".*would drop the handler's commit/);
     },
   );
 });
@@ -227,12 +194,11 @@ test("a header or a tag without a value is left out", async () => {
 });
 
 test("a message becomes ready at its time", async () => {
-  const { client, warnings } = logging();
+  const { client } = logging();
   const [queue, inAnHour] = [client.queue("timed"), new Date(Date.now() + 3_600_000)];
   await queue.send(1, { availableAt: inAnHour });
   await queue.send(2, { availableAt: new Date(0) });
-  await queue.send(3, { availableAt: inAnHour, delayMs: 0 });
-  assert.deepEqual(await queue.counts(), { ready: 2, delayed: 1, blocked: 0, leased: 0 });
-  assert.match(warnings.join(), /ignores availableAt/);
+  await refuses(() => queue.send(3, { availableAt: inAnHour, delayMs: 0 }), /but got both/);
+  assert.deepEqual(await queue.counts(), { ready: 1, delayed: 1, blocked: 0, leased: 0 });
   await assert.rejects(queue.send(4, { availableAt: new Date(NaN) }), /as availableAt/);
 });

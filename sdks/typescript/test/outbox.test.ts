@@ -149,15 +149,19 @@ test("the outbox refuses what the server refuses", async () => {
   });
 });
 
-test("a worker deletes old markers in batches, and warns once of direct calls", async () => {
+test("a worker deletes old markers in batches, and refuses direct calls in a transaction", async () => {
   await pool.query(`INSERT INTO ticketrail_inbox (key, state, changed_at)
     SELECT '|old ' || n, 'done', now() - interval '2 hours' FROM generate_series(1, 10001) AS n
     UNION ALL VALUES ('a step', 'done', now() - interval '2 hours')`);
   const keys = async () => (await pool.query<{ key: string }>("SELECT key FROM ticketrail_inbox ORDER BY key LIMIT 3")).rows;
   const queue = client.queue("marked");
   const { id } = await queue.send(1);
-  assert.deepEqual(warnings, []);
-  const handler = async () => void (await Promise.all([client.queue("direct").send(1), client.queue("direct").send(2)]));
+  const [direct, ended] = [client.queue("direct"), Promise.withResolvers<void>()];
+  let later: Promise<unknown> | undefined;
+  const handler = async () => {
+    await assert.rejects(direct.send(1), { name: "ConfigError", message: /^a direct send inside a transaction/ });
+    later = ended.promise.then(() => direct.send(2));
+  };
   await during(
     (signal) => queue.workInTransaction(new PostgresInbox(pool, { keepMarkersMs: 3_600_000 }), handler, { signal }),
     () =>
@@ -166,8 +170,9 @@ test("a worker deletes old markers in batches, and warns once of direct calls", 
         async () => (await keys()).map(({ key }) => key.replace(/\d+$/, "")).join() === `a step,|default|marked|${id}|`,
       ),
   );
-  assert.equal(warnings.length, 1);
-  assert.match(warnings.join(), /a direct call inside a transaction takes effect even if the transaction rolls back/);
+  ended.resolve();
+  await later;
+  assert.deepEqual([(await direct.counts()).ready, warnings], [1, []]);
 });
 
 test("a handler, a step and an undo in a transaction get no earlier progress", async () => {

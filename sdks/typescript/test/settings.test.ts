@@ -26,8 +26,8 @@ test("hints are followed unless they are turned off", () => {
   const follows = (value: string, followHints?: boolean) =>
     resolveSettings({ env: { TICKETRAIL_FOLLOW_HINTS: value }, followHints }).followHints;
   assert.deepEqual(
-    ["", "TRUE", "1", "False", "0"].map((value) => follows(value)),
-    [true, true, true, false, false],
+    ["TRUE", "1", "False", "0"].map((value) => follows(value)),
+    [true, true, false, false],
   );
   assert.deepEqual([follows("true", false), follows("false", true)], [false, true]);
 });
@@ -49,6 +49,24 @@ test("a bad setting is refused at once", () => {
   ];
   for (const [options, message] of cases)
     assert.throws(() => new Client({ env: {}, ...options }), { name: "ConfigError", message });
+});
+
+test("an empty setting or variable is refused, and none turns one off", () => {
+  for (const name of ["ADDR", "NAMESPACE", "TOKEN", "TOKEN_FILE", "TLS_CA", "TLS_CERT", "TLS_KEY", "FOLLOW_HINTS"]) {
+    assert.throws(() => new Client({ env: { [`TICKETRAIL_${name}`]: "" } }), new RegExp(`TICKETRAIL_${name} is empty; `));
+  }
+  for (const name of ["addresses", "namespace", "token", "tokenFile", "tokenProvider", "caFile", "certFile", "keyFile"]) {
+    assert.throws(() => new Client({ env: {}, [name]: "" }), new RegExp(`${name} is empty; `));
+    assert.throws(() => new Client({ env: {}, [name]: null }), new RegExp(`${name} is null; `));
+  }
+  const env = {
+    TICKETRAIL_TOKEN: "inherited",
+    TICKETRAIL_TLS_CA: "none",
+    TICKETRAIL_TLS_CERT: "none",
+    TICKETRAIL_TLS_KEY: "none",
+  };
+  const { token, tls } = resolveSettings({ env, token: "none" });
+  assert.deepEqual([token, tls], [undefined, undefined]);
 });
 
 test("logging a client does not show its token", () => {

@@ -43,7 +43,7 @@ describe("a test server", { concurrency: true }, () => {
 
   it("skips the backoffs of twenty retries", async (t) => {
     const server = await started(t);
-    await server.apply("[queues.flaky]\noutcome_retention = '7d'\nfailure_window = '7d'\n");
+    await server.apply("[queues.flaky]\noutcome_retention = '7d'\n");
     const queue = server.client(QUIET).queue("flaky");
     const sent = await queue.send({}, { maxAttempts: 21, backoffBaseMs: 600_000, backoffCapMs: 3_600_000 });
     let attempts = 0;

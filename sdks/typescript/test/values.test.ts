@@ -116,7 +116,7 @@ it("what JSON would change is refused in each place", async () => {
           .send([value]),
     ];
     for (const send of sends) await assert.rejects(send(), { name: "ConfigError", message: /JSON cannot hold/ }, name);
-    assert.equal((await runStep(() => [value], {})).code, "OUTPUT", name);
+    for (const run of [runHandler, runStep]) assert.equal((await run(() => [value], {})).code, "OUTPUT", name);
     assert.equal((await runHandler((_, task) => progressOf(task).report([value]), {})).code, "PROGRESS", name);
   }
   assert.deepEqual((await runHandler(echo, new (class Ping {})())).output, {});

@@ -149,11 +149,10 @@ export class Keeper {
 
   /** Returns the number of deliveries. */
   #receive(ticket: Ticket, maxMessages: number, options: Options): Promise<number> {
-    const { queues, laterStepsFirst, answersChecks, leaseMs, name } = this.#start;
+    const { queues, answersChecks, leaseMs, name } = this.#start;
     const [queue, ...moreQueues] = queues;
     const { namespace } = this.#rpc.settings;
-    const ofSagas = { laterStepsFirst, answersChecks };
-    const request = { namespace, queue, moreQueues, maxMessages, lease: toDuration(leaseMs), worker: name, ...ofSagas };
+    const request = { namespace, queue, moreQueues, maxMessages, lease: toDuration(leaseMs), worker: name, answersChecks };
     return this.#rpc.call(
       {
         method: QueueService.method.receive,

@@ -1,7 +1,7 @@
 import { decoderOf, type DecodeOptions } from "../body.js";
 import { Client } from "../client.js";
 import { ConfigError } from "../errors.js";
-import { checkTransaction, DECODE, PARTICIPANT, WORKER } from "../options.js";
+import { checkOptions, DECODE, PARTICIPANT, WORKER } from "../options.js";
 import { inRange, TIMER_MAX_MS } from "../time.js";
 import type { Decoder, Job, Result } from "../worker/job.js";
 import { runWorker, type Source } from "../worker/run.js";
@@ -42,20 +42,16 @@ type Handle = (job: Job, contract: Contract) => Promise<Result>;
 export class Participant<Db = never> {
   readonly #client: Client;
   readonly #inbox: MemoryInbox | PostgresInbox<Db>;
-  readonly #options: ParticipantOptions;
   readonly #timeoutMs: number;
   readonly #queues = new Map<string, { step?: Handle; undo?: Handle }>();
-  /** For each of its handlers, the inbox whose transaction that gets, if any. */
-  readonly #transactions = new Set<PostgresInbox<Db> | undefined>();
   /** The queues whose handlers hold a connection. */
   readonly #inTransaction = { step: new Set<string>(), undo: new Set<string>() };
 
   /** A participant without steps. It can have up to 16 queues, and prefers those of undos and later steps. */
   constructor(client: Client, inbox: MemoryInbox | PostgresInbox<Db>, options: ParticipantOptions = {}) {
-    Client.coreOf(client).check("a participant", options, PARTICIPANT);
+    checkOptions("a participant", options, PARTICIPANT);
     this.#client = client;
     this.#inbox = inbox;
-    this.#options = options;
     this.#timeoutMs = inRange("timeoutMs", options.timeoutMs, 1, TIMER_MAX_MS) ?? 60_000;
   }
 
@@ -81,7 +77,7 @@ export class Participant<Db = never> {
   /** As {@link step}, but the handler's changes in the database and the record commit together. So it is never in doubt. */
   stepInTransaction<T = unknown>(queue: string, handler: TransactionHandler<T, Db>, options: DecodeOptions<T> = {}): this {
     const inbox = this.#postgres();
-    const decode = this.#decoderOf("step", options, inbox);
+    const decode = this.#decoderOf("step", options);
     this.#inTransaction.step.add(queue);
     return this.#add(queue, "step", (job, contract) =>
       inbox.transactFor(job, this.#timeoutMs, (transaction, leftMs) => {
@@ -94,7 +90,7 @@ export class Participant<Db = never> {
   /** As {@link undo}, but the handler's changes in the database and the record commit together. */
   undoInTransaction<T = unknown>(queue: string, handler: TransactionHandler<T, Db>, options: UndoOptions<T> = {}): this {
     const inbox = this.#postgres();
-    const decode = this.#decoderOf("undo", options, inbox);
+    const decode = this.#decoderOf("undo", options);
     this.#inTransaction.undo.add(queue);
     return this.#add(queue, "undo", async (job, contract) => {
       // Calls must stay refused even if the handler fails. So this is a transaction of its own.
@@ -113,8 +109,7 @@ export class Participant<Db = never> {
   async run(options: WorkerOptions = {}): Promise<void> {
     if (this.#queues.size === 0) throw new ConfigError("expected a participant with a step or an undo, but it has none");
     const [core, inbox] = [Client.coreOf(this.#client), this.#inbox];
-    for (const transaction of this.#transactions) checkTransaction("a participant's run", options, transaction);
-    core.check("a participant's run", options, WORKER);
+    checkOptions("a participant's run", options, WORKER);
     const run = () => runWorker(core, this.#source(), options, (job) => this.#work(job));
     return inbox instanceof PostgresInbox
       ? whilePruning(inbox.pruning("sagas"), (text) => core.warn(text), options.signal, run)
@@ -122,12 +117,12 @@ export class Participant<Db = never> {
   }
 
   #source(): Source {
+    const usesTransactions = this.#inTransaction.step.size + this.#inTransaction.undo.size > 0;
     return {
       queues: [...this.#queues.keys()],
-      laterStepsFirst: true,
       // An inbox in memory may have forgotten an undo.
       answersChecks: this.#inbox instanceof PostgresInbox,
-      connections: [...this.#transactions].find((inbox) => inbox !== undefined)?.connections,
+      connections: usesTransactions ? this.#postgres().connections : undefined,
       needsConnection: ({ queue, saga }) => this.#inTransaction[saga?.undo ? "undo" : "step"].has(queue),
     };
   }
@@ -145,13 +140,9 @@ export class Participant<Db = never> {
     throw TaskError.permanent("NO_HANDLER", `expected a handler for ${what} on ${queue}, but this worker has none`);
   }
 
-  #decoderOf<T>(direction: "step" | "undo", options: DecodeOptions<T>, inbox?: PostgresInbox<Db>): Decoder<T> {
-    const core = Client.coreOf(this.#client);
-    checkTransaction(direction, options, inbox);
-    checkTransaction("a participant", this.#options, inbox);
-    this.#transactions.add(inbox);
-    core.check(direction, options, DECODE, direction === "undo" ? ["ask"] : []);
-    return decoderOf(options.decode, core.rpc.codec);
+  #decoderOf<T>(direction: "step" | "undo", options: DecodeOptions<T>): Decoder<T> {
+    checkOptions(direction, options, DECODE, direction === "undo" ? ["ask"] : []);
+    return decoderOf(options.decode, Client.coreOf(this.#client).rpc.codec);
   }
 
   #add(queue: string, direction: "step" | "undo", handle: Handle): this {

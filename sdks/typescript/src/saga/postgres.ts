@@ -1,6 +1,6 @@
 import { ConfigError } from "../errors.js";
 import { INBOX_TABLES, install } from "../install.js";
-import { checkOptions, checkTransaction, INBOX, warnOnConsole } from "../options.js";
+import { checkOptions, INBOX } from "../options.js";
 import { DAY_MS, inRange, now, sleep } from "../time.js";
 import { Connections } from "../worker/connections.js";
 import type { Job } from "../worker/job.js";
@@ -80,8 +80,7 @@ export class PostgresInbox<Db = PostgresConnection> {
     if (isolation !== undefined && !ISOLATIONS.includes(isolation)) {
       throw new ConfigError(`expected one of ${ISOLATIONS.join(", ")} as isolation, but got ${String(isolation)}`);
     }
-    checkTransaction("an inbox", options, { isolation });
-    checkOptions(warnOnConsole, "an inbox", options, [INBOX]);
+    checkOptions("an inbox", options, INBOX);
     this.#pool = pool;
     this.#isolation = isolation;
     this.#expected = { isolation };

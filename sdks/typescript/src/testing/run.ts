@@ -1,4 +1,4 @@
-import { decodeOutput, decoderOf, encode, encodeOutput, type DecodeOptions } from "../body.js";
+import { decodeOutput, decoderOf, encode, encodeOutput, type Codec, type DecodeOptions } from "../body.js";
 import { partsOf, type Commit } from "../commit.js";
 import { warnOnConsole } from "../options.js";
 import { callOf, keyOf } from "../saga/call.js";
@@ -27,6 +27,8 @@ export interface Handled {
 
 /** The options of {@link runHandler}. */
 export interface RunHandlerOptions<T> extends DecodeOptions<T> {
+  /** The codec of your client, if it has one. */
+  codec?: Codec | undefined;
   /** Fields of the task, instead of those of a first delivery. */
   task?: Partial<Omit<Task, "body">> | undefined;
   /** The progress of an earlier attempt. */
@@ -53,13 +55,15 @@ export interface RunStepOptions<T> extends RunHandlerOptions<T> {
 
 /** Runs a worker's handler without a server. The body is encoded and decoded as on its way through a queue. */
 export async function runHandler<T>(handler: Handler<T>, body: unknown, options: RunHandlerOptions<T> = {}): Promise<Handled> {
+  const { codec } = options;
   const task = {
     ...{ id: "test", queue: "test", type: "", tags: {}, headers: {}, group: "", priority: 4, receiveCount: 1, failures: 0 },
-    ...{ event: undefined, saga: undefined, ...options.task, ...encode(body, options.task?.contentType) },
+    ...{ event: undefined, saga: undefined, ...options.task, ...encode(body, options.task?.contentType, codec) },
   };
   const ignore = () => undefined;
   const host = {
     namespace: "default",
+    codec,
     hooks: [],
     warn: ignore,
     warnOnce: warnOnConsole,
@@ -69,7 +73,7 @@ export async function runHandler<T>(handler: Handler<T>, body: unknown, options:
   };
   const times = { enqueuedAtMs: Date.now(), firstEnqueuedAtMs: Date.now() };
   const job = new Job(
-    { serial: 1, hasDependency: false, isCounted: false, ...times, progress: encodeOutput(options.progress), task },
+    { serial: 1, hasDependency: false, isCounted: false, ...times, progress: encodeOutput(options.progress, codec), task },
     host,
   );
   let returned: unknown;
@@ -81,17 +85,17 @@ export async function runHandler<T>(handler: Handler<T>, body: unknown, options:
   const watching = { [PROGRESS]: { ...progressOf(job.task), report } };
   const watched: Handler<T> = async (decoded, given) =>
     (returned = await handler(decoded, { ...given, ...watching, ...options.task }));
-  const verdict = await job.run(plainWork(watched, decoderOf(options.decode)));
+  const verdict = await job.run(plainWork(watched, decoderOf(options.decode, codec)));
   if (verdict.kind === "release") throw new Error("expected a verdict of the handler, but it was interrupted");
   if (verdict.kind !== "ack") {
     const { kind, code, text, delayMs } = verdict;
     return { verdict: kind, code, text, ...(delayMs !== undefined && { delayMs }), ...reported };
   }
   const { output, commit } = partsOf(returned);
-  const format = ArrayBuffer.isView(output) || output instanceof ArrayBuffer ? "bytes" : "json";
+  const format = ArrayBuffer.isView(output) || output instanceof ArrayBuffer ? "bytes" : undefined;
   return {
     verdict: "ack",
-    ...(verdict.output?.length && { output: decodeOutput(verdict.output, format) }),
+    ...(verdict.output?.length && { output: decodeOutput(verdict.output, format, codec) }),
     ...(commit && { commit }),
     ...reported,
   };
@@ -99,11 +103,11 @@ export async function runHandler<T>(handler: Handler<T>, body: unknown, options:
 
 /** Runs a participant's handler without a server and without an inbox. */
 export function runStep<T>(handler: StepHandler<T>, input: unknown, options: RunStepOptions<T> = {}): Promise<Handled> {
-  const { step = "step", undo = false, epoch = 1, inDoubt } = options;
-  const outputs = new Map(Object.entries(options.outputs ?? {}).map(([name, output]) => [name, encodeOutput(output)]));
+  const { step = "step", undo = false, epoch = 1, inDoubt, codec } = options;
+  const outputs = new Map(Object.entries(options.outputs ?? {}).map(([name, output]) => [name, encodeOutput(output, codec)]));
   const place = { namespace: "default", definition: "test", id: "test-1", ...options.saga, step, undo, outputs };
   const saga = { ...place, idempotencyKey: keyOf(place, undo ? "undo" : "do") };
-  const attempt = { epoch, inDoubt, ownOutput: encodeOutput(options.ownOutput) };
+  const attempt = { epoch, inDoubt, ownOutput: encodeOutput(options.ownOutput, codec) };
   const task = { remainingMs: () => 60_000, ...options.task, saga };
-  return runHandler((decoded: T, given) => handler(decoded, callOf(given, saga, attempt)), input, { ...options, task });
+  return runHandler((decoded: T, given) => handler(decoded, callOf(given, saga, attempt, codec)), input, { ...options, task });
 }

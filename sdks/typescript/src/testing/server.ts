@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 
 import { Client } from "../client.js";
-import { checkOptions, warnOnConsole } from "../options.js";
+import { checkOptions } from "../options.js";
 import type { ClientOptions } from "../settings.js";
 import { DELAY_MAX_MS, inRange, now, sleep } from "../time.js";
 import { setSkipping, startingQueues } from "../worker/starting.js";
@@ -62,7 +62,7 @@ export class TestServer {
 
   /** Starts one node with an empty directory, and waits until it is ready. */
   static async start(options: TestServerOptions = {}): Promise<TestServer> {
-    checkOptions(warnOnConsole, "a test server", options, [["program", "databaseUrl"]]);
+    checkOptions("a test server", options, ["program", "databaseUrl"]);
     const { program = findProgram(), databaseUrl } = options;
     const command = ["dev", "--for-tests"];
     if (databaseUrl !== undefined) command.push("--database-url", databaseUrl);

@@ -1,9 +1,9 @@
 import { Worker, type MessagePort } from "node:worker_threads";
 
 import { KEEPER_SOURCE } from "../../target/generated/keeper-source.js";
-import { textOf } from "../errors.js";
+import { ConfigError, textOf } from "../errors.js";
 import { aroundSend, type Hook, type Operation } from "../hook.js";
-import { CALL, checkOptions, once } from "../options.js";
+import { once } from "../options.js";
 import { Rpc } from "../rpc/rpc.js";
 import { isInTransaction } from "../saga/scope.js";
 import type { ClientOptions, Logger, Settings, TokenRequest } from "../settings.js";
@@ -11,8 +11,6 @@ import { Sharing } from "../sharing.js";
 import { telemetry } from "../telemetry.js";
 import { abandon } from "./outliving.js";
 import type { FromThread, Start, ToThread } from "./protocol.js";
-
-let hasWarnedOfDirectCall = false;
 
 interface Thread {
   worker: Worker;
@@ -49,20 +47,12 @@ export class Core {
     count: number,
     call: (headers: Readonly<Record<string, string>>) => Promise<T>,
   ): Promise<T> {
-    if (!hasWarnedOfDirectCall && isInTransaction()) {
-      hasWarnedOfDirectCall = true;
-      const what = `${operation} ${destination}`.trimEnd();
-      this.warn(
-        `a direct call inside a transaction takes effect even if the transaction rolls back (${what}); use client.outbox(…)`,
-      );
+    if (isInTransaction()) {
+      const remedy = "use client.outbox(db), or return withCommit(…)";
+      throw new ConfigError(`a direct ${operation} inside a transaction would survive its rollback; ${remedy}`);
     }
     const onLateError = (error: unknown) => this.warn(`a hook has failed after its ${operation} took effect: ${textOf(error)}`);
     return aroundSend(this.hooks, { operation, destination, count, via: "direct" }, call, onLateError);
-  }
-
-  /** Refuses, or warns once of, each option that `what` does not have. */
-  check(what: string, options: object | undefined, ...known: (readonly string[])[]): void {
-    checkOptions(this.warnOnce, what, options, known, known.includes(CALL) ? { timeoutMs: this.rpc.settings.timeoutMs } : {});
   }
 
   warn(text: string): void {

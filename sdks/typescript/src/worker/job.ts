@@ -181,7 +181,8 @@ export class Job {
   async #replaced(result: Result, returned: unknown): Promise<Result> {
     const [hook, { commit }] = [`a hook on ${this.task.queue}`, partsOf(returned)];
     if (commit && result.commit && Object.keys(commit).length === 0) {
-      this.host.warnOnce(`${hook} drops the handler's commit; return withOutput(output) to replace only the output`);
+      const text = `${hook} would drop the handler's commit; return withOutput(output) to replace only the output`;
+      throw afterWork("COMMIT", text, this.task.saga !== undefined);
     }
     if (commit || types.isNativeError(returned)) return this.#resultOf(returned);
     if (isWithOutput(returned)) return { output: (await this.#resultOf(returned)).output, commit: result.commit };
@@ -192,8 +193,8 @@ export class Job {
   }
 
   #encodeCommit(commit: Commit): Promise<Uint8Array> {
-    const { namespace, codec, hooks, warnOnce } = this.host;
-    checkCommit(warnOnce, commit);
+    const { namespace, codec, hooks } = this.host;
+    checkCommit(commit);
     const request = commitRequest(namespace, commit, codec);
     return aroundSend(hooks, { operation: "commit", destination: "", count: countOf(request), via: "ack" }, (headers) => {
       addCommitHeaders(request, headers);
@@ -205,12 +206,7 @@ export class Job {
     if (isLazy(output))
       throw new Error("expected a handler that has done its work, but it returned a generator, stream or promise");
     requireData(output, new Set());
-    const bare = hasCommit ? undefined : isBareCommit(output);
-    if (bare === "perhaps") {
-      this.host.warnOnce(
-        `an output on ${this.task.queue} looks like a commit, but is only data; return withCommit(commit, output) to make its changes, or withCommit({}, output) if it is data`,
-      );
-    } else if (bare) {
+    if (!hasCommit && isBareCommit(output)) {
       throw new Error(
         "expected data as the output, but it is a commit; return withCommit(commit, output) itself, or withCommit({}, output) for data",
       );
@@ -218,14 +214,11 @@ export class Job {
     try {
       return encodeOutput(output, this.host.codec);
     } catch (error) {
-      // `() => fetch(…)` returns a value by accident. Only the data of a step is needed later.
-      const isNeeded = this.task.saga?.undo === false && !(output instanceof Response);
-      if (isNeeded || !((error as Error).cause instanceof LossyValueError)) {
-        const advice = "return nothing from the handler, or convert its output (a Set to an array, say)";
-        throw new Error(`${advice}: ${textOf(error)}`, { cause: error });
-      }
-      this.#warn(`is acked without its output: ${textOf(error)}`);
-      return new Uint8Array();
+      // `() => fetch(…)` returns a value by accident, and nothing reads the output of an undo.
+      const isUnwanted = output instanceof Response || this.task.saga?.undo;
+      if (isUnwanted && (error as Error).cause instanceof LossyValueError) return new Uint8Array();
+      const advice = "return nothing from the handler, or convert its output (a Set to an array, say)";
+      throw new Error(`${advice}: ${textOf(error)}`, { cause: error });
     }
   }
 

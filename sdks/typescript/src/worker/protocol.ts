@@ -13,8 +13,6 @@ export const FLUSH_MS = 5_000;
 export interface Start {
   port: MessagePort;
   queues: string[];
-  /** Whether the server is to prefer undos and later steps. */
-  laterStepsFirst: boolean;
   answersChecks: boolean;
   /** Whether handlers need connections of a pool. After each batch, the keeper then waits for a `room` message. */
   needsRoom: boolean;

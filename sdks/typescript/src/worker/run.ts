@@ -25,8 +25,6 @@ const RELEASE: Verdict = { kind: "release" };
 /** Where a worker's messages come from, and what their handlers need. */
 export interface Source {
   queues: string[];
-  /** Whether the server is to prefer undos and later steps. */
-  laterStepsFirst?: boolean;
   answersChecks?: boolean;
   /** The connections of the inbox's pool, if handlers run in its transactions. */
   connections?: Connections | undefined;
@@ -36,7 +34,7 @@ export interface Source {
 
 /** Works on its queues until the signal is aborted, the server refuses, or all handlers hang. */
 export async function runWorker(core: Core, source: Source, options: WorkerOptions, work: Work): Promise<void> {
-  const { queues, laterStepsFirst = false, answersChecks = false } = source;
+  const { queues, answersChecks = false } = source;
   const { signal, name = `${hostname()}:${process.pid}` } = options;
   const concurrency = wholeInRange("concurrency", options.concurrency, 1, 5_000) ?? 8;
   const maxOverdue = wholeInRange("maxOverdue", options.maxOverdue, 0, 5_000) ?? 0;
@@ -72,7 +70,7 @@ export async function runWorker(core: Core, source: Source, options: WorkerOptio
         });
         const needsRoom = source.connections !== undefined;
         leaveThread = core.startKeeper(
-          { port: port2, queues, laterStepsFirst, answersChecks, needsRoom, concurrency, maxOverdue, leaseMs, drainMs, name },
+          { port: port2, queues, answersChecks, needsRoom, concurrency, maxOverdue, leaseMs, drainMs, name },
           reject,
         );
       },

@@ -1,4 +1,4 @@
-import { checkOptions, warnOnConsole } from "../options.js";
+import { checkOptions } from "../options.js";
 
 /** Handles one message. To return acks it, with the return value as its output; to throw retries it. See {@link TaskError}. */
 export type Handler<T> = (body: T, task: Task) => unknown;
@@ -120,7 +120,7 @@ export class TaskError extends Error {
     options: { delayMs?: number | undefined; dependency?: string | undefined; cause?: unknown } = {},
   ) {
     super(text, options);
-    checkOptions(warnOnConsole, "a TaskError", options, [["delayMs", "dependency", "cause"]]);
+    checkOptions("a TaskError", options, ["delayMs", "dependency", "cause"]);
     this.kind = kind;
     this.code = code;
     this.delayMs = options.delayMs;
