@@ -476,7 +476,7 @@ pub fn refusal(rejection: &Rejection) -> Refusal {
         Rejection::QueueTopicsFull(_) => Refusal::new("TOO_MANY_SUBSCRIPTIONS"),
         Rejection::SagaNotFound(_) => Refusal::new("SAGA_NOT_FOUND"),
         Rejection::SagaDefinitionNotFound(_) => Refusal::new("SAGA_DEFINITION_NOT_FOUND"),
-        Rejection::SagaExists(_) => Refusal::new("SAGA_EXISTS"),
+        Rejection::SagaExists(_) | Rejection::SagaIdUsed(_) => Refusal::new("SAGA_EXISTS"),
         Rejection::SagaTooLate(_) => Refusal::new("TOO_LATE"),
         Rejection::SagaStepLeased(_) => Refusal::new("LEASED"),
         Rejection::SagaStepNotWaiting(_) => Refusal::new("STEP_NOT_WAITING"),

@@ -84,7 +84,7 @@ impl Bounds {
         Self {
             lease: or(set.lease, self.lease),
             attempts: set.max_attempts.map_or(self.attempts, exactly),
-            window: set.window.unwrap_or(self.window),
+            window: set.window.map_or(self.window, unless_0),
             ttl: or(set.ttl.map(unless_0), self.ttl),
             dedup: or(set.dedup, self.dedup),
             follows: set.on_group.map_or(self.follows, |on_group| on_group == OnGroup::Follow),

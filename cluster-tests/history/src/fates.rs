@@ -134,6 +134,8 @@ pub struct Fates {
     key_by: FastMap<u64, String>,
     /// Messages by queue and group, for what may have followed a dead letter; only of queues where that is so.
     followers: FastMap<(u64, u32), Vec<MessageId>>,
+    /// Whether the format is at least 13.
+    pub is_safe: bool,
     /// The index of the current entry.
     index: u64,
     /// Messages whose lease has expired in this entry, and that are absent after it. A later request of the entry may still find them.
@@ -193,7 +195,7 @@ impl Fates {
                 }
             }
             (Command::Create { q, set }, Applied::Changed { q: id }) => {
-                let all = merged(self.namespaces.get(q.namespace()).cloned().unwrap_or_default(), set);
+                let all = merged(self.inherited(q), set);
                 self.note_key_by(*id, all.key_by.as_deref());
                 self.names.insert(q.clone(), *id);
                 self.queues.insert(*id, Known { set: all });
@@ -209,6 +211,7 @@ impl Fates {
             (Command::DeleteNamespace { ns }, Applied::Namespace) => {
                 self.namespaces.remove(ns);
             }
+            (Command::Format { f }, _) => self.is_safe |= *f >= 13,
             (Command::Purge { q }, Applied::Removed { .. }) => self.swept(q, false, &mut turns),
             (Command::Delete { q }, Applied::Removed { .. }) => self.swept(q, true, &mut turns),
             _ => {}
@@ -290,6 +293,12 @@ impl Fates {
             }
         }
         turns.push(Turn { id, was, event });
+    }
+
+    /// The settings of a new queue that sets none.
+    fn inherited(&self, queue: &QueueName) -> Settings {
+        let built_in = Settings { on_group: self.is_safe.then_some(OnGroup::Block), ..Settings::default() };
+        merged(built_in, &self.namespaces.get(queue.namespace()).cloned().unwrap_or_default())
     }
 
     /// A message is leased, in a place where it may have come to in a tick.
@@ -396,7 +405,7 @@ impl Fates {
         let queue = id.queue;
         if self.names.get(&part.q) != Some(&queue) {
             self.names.insert(part.q.clone(), queue);
-            let set = self.namespaces.get(part.q.namespace()).cloned().unwrap_or_default();
+            let set = self.inherited(&part.q);
             if !self.has_had_keys(queue) {
                 self.note_key_by(queue, set.key_by.as_deref());
             }

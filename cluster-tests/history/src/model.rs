@@ -166,6 +166,8 @@ pub struct Model {
     reviews_keys: bool,
     /// Whether new dedup ids share their timers.
     shares_dedup_timers: bool,
+    /// Whether the rules of format 13 hold: for the defaults of queues, dedup ids, due messages and the shares of keys.
+    is_safe: bool,
     /// Queues that this request has looked at.
     touched: Vec<u64>,
     /// Queues made by a commit that is all or nothing, while it is carried out; `None`: none is.
@@ -312,6 +314,7 @@ impl Model {
             Command::Format { f } => {
                 self.reviews_keys |= *f >= 12;
                 self.shares_dedup_timers |= *f >= 12;
+                self.is_safe |= *f >= 13;
                 if *f >= 4 {
                     self.busy_rates_after.get_or_insert(self.clock.cluster);
                 }
@@ -389,7 +392,7 @@ impl Model {
                 let known = known.unwrap_or_else(|| Namespace { defaults: Settings::default(), auto: true });
                 let set = set.as_ref().unwrap_or(&known.defaults);
                 let names_none = set.dlq.as_ref().is_none_or(String::is_empty);
-                let (settings, mut of_keys) = (Resolved::default().with(set), KeySettings::default());
+                let (settings, mut of_keys) = (Resolved::built_in(self.is_safe).with(set), KeySettings::default());
                 of_keys.update(set);
                 if !(names_none && settings.in_range() && key_commands::in_range(&of_keys, settings.max_wait)) {
                     return refused("INVALID");
@@ -437,7 +440,7 @@ impl Model {
     /// What a queue of this name gets that is made now.
     fn defaults_of(&self, name: &QueueName) -> Resolved {
         let own = self.namespaces.get(name.namespace()).map(|namespace| &namespace.defaults);
-        own.map_or_else(Resolved::default, |set| Resolved::default().with(set))
+        Resolved::built_in(self.is_safe).with(own.unwrap_or(&Settings::default()))
     }
 
     /// A new queue under a name that is free; `told` is the id that it got.
@@ -561,11 +564,11 @@ impl Model {
         Some(Done { id, q, at, until, rc, h })
     }
 
-    /// The message that a queue remembers under a dedup id.
+    /// The message that a queue remembers under a dedup id, or whose outcome that leads to.
     pub fn find(&self, q: &QueueName, dd: &str) -> Option<MessageId> {
         let queue = self.queues.get(self.names.get(q)?)?;
         let dedup = queue.dedup.get(dd)?;
-        (dedup.ended.is_none() || self.clock.cluster < dedup.until).then_some(dedup.id)
+        (dedup.has_outcome || !dedup.is_free(self.clock.cluster, self.is_safe)).then_some(dedup.id)
     }
 
     /// Whether a message is in its queue or another one now.

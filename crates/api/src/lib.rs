@@ -58,7 +58,7 @@ pub use cluster_id::NamesCluster;
 pub use commit::CommitApi;
 pub use dead_letter::DeadLetterApi;
 pub use dependency::DependencyApi;
-pub use kubemq::{KubemqApi, Written};
+pub use kubemq::{ClientSignal, KubemqApi, Written};
 pub use leader::{Hint, Leader, NamesLeader, leader_of};
 pub use leases::{OnTheWay, Translated};
 pub use queue::{QueueApi, Streams};

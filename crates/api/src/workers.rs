@@ -100,6 +100,7 @@ impl Look {
             let (leases, at, _) = all.entry(&lease.worker).or_default();
             (*leases, *at) = (*leases + 1, lease.granted_at.0.max(*at));
         }
+        let silent: Vec<_> = leases.iter().filter(|lease| lease.is_silent(self.clock.cluster)).collect();
         let mut all: Vec<_> = all.into_iter().collect();
         all.sort_by_key(|(_, worker)| std::cmp::Reverse(*worker));
         let worker = |(name, (leases, at, waiting)): (&String, _)| v1::QueueWorker {
@@ -107,6 +108,12 @@ impl Look {
             last_seen_at: Some(timestamp_of_ms(at)),
             waiting,
             leases,
+            silent_since: silent
+                .iter()
+                .filter(|it| it.worker == *name)
+                .map(|it| it.heard_at.0)
+                .min()
+                .map(timestamp_of_ms),
         };
         all.into_iter().take(limits::QUEUE_WORKERS).map(worker).collect()
     }

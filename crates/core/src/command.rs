@@ -231,6 +231,9 @@ impl Command {
     pub fn format(&self) -> u32 {
         // The first arm that matches counts, so among the arms for one command the newer features come first.
         let feature = match self {
+            Command::PutSaga(PutSaga { definition: Some(SagaDefinition { id_retention_ms: Some(_), .. }), .. }) => {
+                Feature::UsedSagaIds
+            }
             Command::MigrateSaga(_) => Feature::Migrations,
             Command::PutSaga(PutSaga { definition: Some(definition), .. }) if !definition.search.is_empty() => {
                 Feature::PayloadSearch

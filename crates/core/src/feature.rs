@@ -185,6 +185,26 @@ features! {
 
     /// Only `give_up` gives up a stuck step. Before, a failure whose text is the call's reason does too.
     StrictGiveUp = 13,
+    /// A queue can do without a failure window, as a new one does. Time in backoff does not count towards a window.
+    OptionalFailureWindows = 13,
+    /// In a new queue, a dead letter blocks its group.
+    BlockByDefault = 13,
+    /// A dead letter keeps its dedup id, and a retained outcome is found by it, beyond the dedup window. A copy keeps its event id.
+    LastingDedupIds = 13,
+    /// A saga's id is refused for its definition's `id_retention`.
+    UsedSagaIds = 13,
+    /// A delayed message joins its group ahead of all that come after its due time, however late its timer fires.
+    PositionsByDueTime = 13,
+    /// Every receive gets undos and later steps first.
+    AlwaysLaterStepsFirst = 13,
+    /// A key without a `max_depth` holds at most as much as its queue has free.
+    KeyShares = 13,
+    /// A definition or a `key_by` is refused if a saga's messages would lose their key.
+    KeptSagaKeys = 13,
+    /// A start is refused if a `wait_until` is beyond its deadline.
+    ReachablePauses = 13,
+    /// A lease notes when its worker last reported new progress.
+    ProgressTimes = 13,
 }
 
 impl Feature {

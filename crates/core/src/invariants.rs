@@ -110,6 +110,10 @@ struct Image {
     groups: BTreeMap<(u64, String), GroupRecord>,
     /// Blocked messages: queue, group, position, sequence.
     blocked: Vec<(u64, String, u64, u64)>,
+    /// The keys of delayed messages that will join a group.
+    group_dues: BTreeSet<Bytes>,
+    /// The keys of used ids of sagas, and until when they are refused.
+    used_ids: BTreeMap<Bytes, u64>,
     /// Delayed heads, by queue and number.
     delayed_heads: BTreeSet<At>,
     /// Groups that follow their head to a dead-letter queue.
@@ -264,6 +268,12 @@ impl Image {
                     let (queue, group) = group(key, 8)?;
                     let place: crate::ids::PlaceRecord = read(key, value)?;
                     image.blocked.push((queue, group, number(key, 0)?, place.sequence));
+                }
+                b'<' => {
+                    image.group_dues.insert(key.clone());
+                }
+                b'#' => {
+                    image.used_ids.insert(key.clone(), number(value, 0)?);
                 }
                 b'z' => {
                     image.delayed_heads.insert((number(key, 1)?, number(key, 0)?));

@@ -105,6 +105,9 @@ pub(crate) enum Tag {
     /// Queue, length of the group's name, group, position: the place of a message that is queued behind the group's
     /// head.
     GroupMember = b'j',
+    /// Queue, length of the group's name, group, due time, space and priority, sequence: the place of a delayed message that
+    /// [will join the group](crate::queue::group_due).
+    GroupDue = b'<',
     /// Queue, number: [`DelayedHeadRecord`](crate::queue::group::DelayedHeadRecord).
     DelayedHead = b'z',
     /// Number: [`GroupMoveRecord`](crate::queue::group_move::GroupMoveRecord).
@@ -146,6 +149,8 @@ pub(crate) enum Tag {
     Saga = b'G',
     /// Namespace's length, namespace, id's length, id, definition, whether it is a shadow: the saga's number.
     SagaId = b'J',
+    /// A hash of 12 bytes: until when [the id of a saga](crate::saga::used_ids) is refused.
+    UsedSagaId = b'#',
     /// Saga, step: the output of a step.
     SagaOutput = b'E',
     /// Definition, phase, since when, saga: the list of all sagas.

@@ -43,8 +43,8 @@ pub const DELAY_MAX_MS: u64 = 366 * DAY_MS;
 pub const ATTEMPTS_DEFAULT: u32 = 20;
 /// The largest attempt budget; 0 means without limit.
 pub const ATTEMPTS_MAX: u32 = 100;
-/// The window in which failures are counted, for a queue that sets none.
-pub const FAILURE_WINDOW_DEFAULT_MS: u64 = DAY_MS;
+/// The failure window of a queue that was created without one before format 13.
+pub const FAILURE_WINDOW_BEFORE_FORMAT_13_MS: u64 = DAY_MS;
 /// The longest failure window.
 pub const FAILURE_WINDOW_MAX_MS: u64 = 366 * DAY_MS;
 /// The base of the backoff: the n-th failure waits between half and the whole of min(cap, base * 2^n).
@@ -138,6 +138,8 @@ pub const FILTER_BYTES: usize = 1 << 10;
 pub const SHED_FOR_COPY: u64 = 4;
 /// Event ids that a topic remembers: each costs two small records.
 pub const EVENT_IDS: u64 = 10_000_000;
+/// How often a topic looks whether an event id that has outlasted its window still has a copy.
+pub const EVENT_ID_RECHECK_MS: u64 = 3_600_000;
 /// The longest time for which a topic keeps an event: ten years.
 pub const RETENTION_MAX_MS: u64 = 3_660 * DAY_MS;
 /// What a kept event counts beside its size: about what its records take. So empty events fill a retention, too.
@@ -186,6 +188,8 @@ pub const SAGA_TIME_MIN_MS: u64 = 1_000;
 pub const SAGA_TIME_MAX_MS: u64 = 366 * DAY_MS;
 /// For how long a finished saga is remembered, if its definition sets nothing else.
 pub const SAGA_RETENTION_DEFAULT_MS: u64 = 7 * DAY_MS;
+/// For how long after a saga's end its id is refused, if its definition sets nothing shorter. Inboxes keep their records for as long.
+pub const SAGA_ID_RETENTION_MS: u64 = 400 * DAY_MS;
 /// For how long an undo, the pivot or a step after it is tried before a person must look after it.
 pub const SAGA_REVIEW_AFTER_DEFAULT_MS: u64 = DAY_MS;
 /// How late a timer of a saga may fire before the search for stalled sagas calls it lost: after an outage, many are due at
@@ -193,7 +197,7 @@ pub const SAGA_REVIEW_AFTER_DEFAULT_MS: u64 = DAY_MS;
 pub const SAGA_STALLED_AFTER_MS: u64 = 60_000;
 /// What a worker has left of its lease when its saga is cancelled: enough to end what it has begun.
 pub const SAGA_LAST_LEASE_MS: u64 = 60_000;
-/// With `later_steps_first`, a queue delivers one message out of turn once so many have overtaken it, for each queue of the receive.
+/// Where later steps come first, a queue delivers one message out of turn once so many have overtaken it, for each queue of the receive.
 /// With fewer than a saga has steps, sagas would begin faster than they end.
 pub const OVERTAKEN_PER_QUEUE: u64 = 32;
 /// The most keys of a queue whose later steps go out of line. Their names are written with its counters.
@@ -334,6 +338,8 @@ pub const RECEIVE_TURNS: usize = 200;
 pub const NUMBERS_PER_TURN: u64 = 32;
 /// Expired messages that one receive ends. With each, up to [`HISTORY`] records of failures are deleted or moved.
 pub const RECEIVE_EXPIRED: usize = 200;
+/// Delayed messages of one group whose timers are late, and that join it ahead of a new message. With more, an enqueue is refused.
+pub const GROUP_OVERDUE: usize = 100;
 /// Messages that one Tick moves to a dead-letter queue behind the head of their group.
 pub const TICK_GROUP_MOVES: usize = 1_000;
 /// The most timers of one kind that one Tick fires. Each timer writes a handful of keys.
@@ -492,6 +498,8 @@ pub const QUEUE_WORKERS: usize = 100;
 /// How long messages must be ready, with no sign of a worker, until their queue counts as having none. Workers find a new leader
 /// well within it.
 pub const NO_WORKER_AFTER_MS: u64 = 10_000;
+/// After how long without new progress a lease is logged and shown as silent.
+pub const SILENT_AFTER_MS: u64 = 15 * 60_000;
 /// The largest page of a listing or a peek.
 pub const PAGE: usize = 1_000;
 /// The largest page of queues. With its longest texts and all limits of its delivery, a queue takes 7 KiB in the answer.

@@ -12,6 +12,7 @@ use crate::records::decode;
 use crate::refs::QueueRef;
 use crate::rejection::{LimitReached, Rejection, invalid};
 use crate::reply::Answered;
+use crate::saga::kept_keys;
 use crate::state::Txn;
 
 /// Sets the defaults for new queues of a namespace. Existing queues stay as they are.
@@ -58,6 +59,7 @@ pub(crate) fn set(txn: &mut Txn<'_>, command: &SetNamespace) -> Result<Answered,
     let before: Option<NamespaceRecord> = txn.record("a namespace", &key)?;
     let is_new = before.is_none();
     let (known, makes) = before.map_or_else(|| (QueueSettings::default(), true), |r| (r.defaults, r.auto_create));
+    let known_key_by = known.key_by.clone();
     let defaults = command.defaults.clone().unwrap_or(known);
     if defaults.dead_letter_queue.as_deref().is_some_and(|named| !named.is_empty()) {
         let reason = "expected none, since one queue can't be that of all, but one is named";
@@ -69,7 +71,11 @@ pub(crate) fn set(txn: &mut Txn<'_>, command: &SetNamespace) -> Result<Answered,
     }
     // The limits are the same for every queue name.
     let sample = QueueRef { namespace: command.namespace.clone(), name: "a".into() };
-    settings::check(&sample, &settings::merge(&txn.rules.queue_defaults(), &defaults))?;
+    settings::check(txn.header.entry_format(), &sample, &settings::merge(&settings::built_in(txn), &defaults))?;
+    if defaults.key_by != known_key_by {
+        let inherits = |name: &QueueRef| Ok(txn.overlay.get(&keys::name(&name.namespace, &name.name))?.is_none());
+        kept_keys::check_source(txn, &command.namespace, defaults.key_by(), inherits)?;
+    }
     if is_new {
         if txn.header.namespaces >= limits::NAMESPACES {
             return Err(Rejection::NamespacesFull(LimitReached { limit: limits::NAMESPACES }).into());
@@ -95,8 +101,8 @@ pub(crate) fn delete(txn: &mut Txn<'_>, command: &DeleteNamespace) -> Result<Ans
 /// The settings of a new queue of a namespace, and whether an enqueue creates one.
 pub(crate) fn defaults(txn: &Txn<'_>, namespace: &str) -> Result<(QueueSettings, bool), Fault> {
     Ok(match find(txn, namespace)? {
-        Some(info) => (settings::merge(&txn.rules.queue_defaults(), &info.defaults), info.auto_create),
-        None => (txn.rules.queue_defaults(), true),
+        Some(info) => (settings::merge(&settings::built_in(txn), &info.defaults), info.auto_create),
+        None => (settings::built_in(txn), true),
     })
 }
 

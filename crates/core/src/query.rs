@@ -149,7 +149,7 @@ pub enum Query {
     },
     /// The retained outcome of an acked message.
     Outcome(MessageId),
-    /// The same by the dedup id, if the queue remembers that.
+    /// The same by the dedup id: that of the last message which had it.
     OutcomeByDedupId {
         /// The queue.
         queue: QueueRef,

@@ -16,6 +16,7 @@ pub(crate) mod enqueue;
 pub(crate) mod finish;
 pub(crate) mod freeze;
 pub(crate) mod group;
+pub(crate) mod group_due;
 pub(crate) mod group_move;
 pub(crate) mod hold;
 pub(crate) mod index;

@@ -9,7 +9,7 @@ pub struct RejectionRecord {
     /// The rejection.
     #[prost(
         oneof = "Rejection",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 55, 56, 57, 60, 61, 62, 63"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 40, 41, 42, 43, 44, 45, 46, 47, 48, 49, 50, 51, 52, 53, 55, 56, 57, 60, 61, 62, 63"
     )]
     pub rejection: Option<Rejection>,
 }
@@ -116,6 +116,9 @@ pub enum Rejection {
     /// There is a saga with this key already, and its input is another one.
     #[prost(message, tag = "42")]
     SagaExists(SagaKey),
+    /// A saga that is forgotten has had this key.
+    #[prost(message, tag = "53")]
+    SagaIdUsed(SagaIdUsed),
     /// The saga, its pivot or the step has ended: it cannot be completed or cancelled any more.
     #[prost(message, tag = "43")]
     SagaTooLate(SagaStepRef),
@@ -259,6 +262,17 @@ pub enum StepObstacle {
     Undone = 4,
     /// The step is the pivot of a restored saga whose checks are open.
     Checking = 5,
+}
+
+/// The id of a saga that is forgotten.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct SagaIdUsed {
+    /// The saga.
+    #[prost(message, required, tag = "1")]
+    pub saga: SagaKey,
+    /// When its id is free again, on cluster time.
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
 }
 
 /// Sagas of a definition that are not finished.

@@ -21,7 +21,8 @@ pub use crate::queue::settle::{DeadLettered, DelayedUntil, Extended, SettleOutco
 pub use crate::queue::{QueueChanged, Removed};
 pub use crate::rejection::{
     DependencyInUse, Full, Invalid, LeaseLost, LimitReached, Part, PartRefused, RedriveRef, Rejection, RejectionRecord,
-    RequestIdOld, SagaLimit, SagaStepRef, SagasUnfinished, SingletonHeld, SingletonLost, StepObstacle, TopicFull,
+    RequestIdOld, SagaIdUsed, SagaLimit, SagaStepRef, SagasUnfinished, SingletonHeld, SingletonLost, StepObstacle,
+    TopicFull,
 };
 pub use crate::saga::cancel::SagaCancelled;
 pub use crate::saga::change::{SagaOutcome, SagaResult};

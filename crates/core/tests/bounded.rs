@@ -515,11 +515,11 @@ fn a_commit_of_starts_reads_their_definition_once() -> Result<(), String> {
     counted.apply(Command::PutSaga(PutSaga { namespace: "default".into(), definition: Some(definition) }))?;
     let saga = starts(&(0..1_000).collect::<Vec<_>>());
     let (_, keys) = counted.apply(Command::Commit(Commit { saga, ..Commit::default() }))?;
-    // Each start looks whether its id is free.
-    if keys <= 1_000 + PER_ENTRY {
+    // Each start looks for a saga with its id, and for the id among the used ones.
+    if keys <= 2_000 + PER_ENTRY {
         Ok(())
     } else {
-        Err(format!("expected about a read for each start, but got {keys}"))
+        Err(format!("expected about two reads for each start, but got {keys}"))
     }
 }
 

@@ -31,6 +31,7 @@ macro_rules! scripts {
 }
 
 scripts! {
+    attempts_run_out
     attempts_used_up
     audit_log
     auto_ack_takes_for_good
@@ -52,7 +53,9 @@ scripts! {
     commit_takes_the_place_it_frees
     commits_that_ack_pass_bounds
     copies_are_messages
+    copies_keep_their_event_ids
     create_and_update
+    dead_letters_keep_their_ids
     dead_letters_move_always
     dead_letters_stay
     dedup_ids_are_freed
@@ -77,7 +80,9 @@ scripts! {
     group_failure_continues
     group_failure_takes_the_group
     group_head_parks_its_group
+    groups_block_by_default
     groups_go_in_line
+    groups_take_due_messages_first
     groups_wait_for_a_reserved_position
     held_messages_count_nothing
     history_keeps_sixteen
@@ -94,6 +99,7 @@ scripts! {
     keys_keep_groups_in_order
     keys_keep_the_usual_order
     keys_keep_their_credit
+    keys_leave_room
     keys_let_moves_pass_their_depth
     keys_limit_depth
     keys_limit_leases
@@ -109,14 +115,15 @@ scripts! {
     lost_leases
     malformed_keys
     malformed_requests
-    messages_say_what_holds_them
     max_wait_by_expected_rate
     max_wait_by_measured_rate
+    messages_say_what_holds_them
     nack_delay
     nack_permanent
     namespaces_have_defaults
     no_secret_no_service
     order_of_delivery
+    outcomes_are_found_by_dedup_id
     outcomes_are_retained
     outcomes_of_dead_letters
     parts_stand_alone

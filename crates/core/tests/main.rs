@@ -9,6 +9,7 @@ mod dedup;
 mod fair;
 mod first_release;
 mod golden;
+mod group_due;
 mod keys;
 mod laws;
 mod lockers;

@@ -74,6 +74,22 @@ fn show(machine: &Machine, id: &str, with_payloads: bool) -> SagaInfo {
 }
 
 #[test]
+fn a_lease_is_silent_15_minutes_after_its_last_new_progress() {
+    let mut machine = Machine::fair();
+    send(&mut machine, "");
+    let delivery = receive(&mut machine, "jobs").expect("a delivery");
+    let silent = [(14, ""), (1, ""), (1, "page 1"), (14, "page 1"), (1, "page 1")].map(|(minutes, progress)| {
+        skip(&mut machine, minutes * 60_000);
+        assert!(settle(&mut machine, &delivery, Verdict::Extend(Extend::default()), progress, ""));
+        let Answer::Leases(leases) = machine.ask(Query::Leases { after: None, limit: 1 }) else {
+            panic!("expected leases")
+        };
+        leases[0].is_silent(Timestamp(machine.now))
+    });
+    assert_eq!(silent, [false, true, false, false, true]);
+}
+
+#[test]
 fn a_report_follows_its_message_to_the_dead_letters_and_back() {
     let mut machine = Machine::fair();
     let sent_at = Timestamp(machine.now);

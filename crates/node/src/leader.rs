@@ -11,6 +11,7 @@
 //! - `scheduler`: ends expired leases, and fires timers when they are due.
 //! - `overdue_timers`: picks the timers that should not wait for a burst of others.
 //! - `stalled_sagas`: finds sagas that nothing moves any more.
+//! - `silent_leases`: logs handlers that may be hung.
 //! - `saga_events`: works off the queues that feed sagas with events.
 //! - `schedule_runner`: starts the runs of schedules.
 //! - `topic_runner`: moves the cursors of subscriptions, and removes the events that topics need not keep.
@@ -27,6 +28,7 @@ pub(crate) mod proposal_queue;
 pub(crate) mod saga_events;
 pub(crate) mod schedule_runner;
 pub(crate) mod scheduler;
+mod silent_leases;
 pub(crate) mod stalled_sagas;
 pub(crate) mod term_clock;
 pub(crate) mod topic_runner;

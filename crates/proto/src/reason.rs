@@ -151,7 +151,7 @@ reasons! {
     SAGA_NOT_FOUND: NotFound;
     /// No such saga definition, or no such version.
     SAGA_DEFINITION_NOT_FOUND: NotFound;
-    /// A saga with this id was started with a different input.
+    /// A saga with this id was started with a different input, or has ended and been forgotten.
     SAGA_EXISTS: AlreadyExists;
     /// A worker has the message of the step.
     LEASED: FailedPrecondition;

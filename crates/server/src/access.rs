@@ -86,7 +86,9 @@ impl Accounts for AccessFile {
 /// Reads the rules in an access file. No error quotes a text in the place of a hash or a list: it may be a token.
 pub fn parse(file: &[u8]) -> anyhow::Result<Rules> {
     let root = Node::from_toml(&text::decode(file)?)?;
-    Ok(root.read().map_err(|mistake| at_its_key(&root, mistake))?)
+    let rules = root.read().map_err(|mistake| at_its_key(&root, mistake))?;
+    root.refuse_empty(|_, _| Some(ticketrail_input::FILL_OR_OMIT))?;
+    Ok(rules)
 }
 
 /// The checks that span the whole file know no lines, but begin their texts with the keys that lead to the mistake.
@@ -104,6 +106,12 @@ fn at_its_key(root: &Node, mut mistake: Mistake) -> Mistake {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_empty_value_is_refused() {
+        let error = parse(b"[identities.shop]\ncertificates = ['']\n").expect_err("no name").to_string();
+        assert_eq!(error, "line 2: identities.shop.certificates: the value is empty; give it a value, or leave it out");
+    }
 
     #[test]
     fn an_error_names_the_line_and_shows_no_token() {

@@ -19,9 +19,9 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use ticketrail_api::{
-    About, Access, AdminApi, CONNECTION_CALLS, ClusterApi, CommitApi, DeadLetterApi, DependencyApi, ForClient,
-    KubemqApi, Leader, MESSAGE_BYTES, Memory, NamesCluster, NamesLeader, QueueApi, SagaApi, ScalerApi, ScheduleApi,
-    Settings, SingletonApi, Spawner, Streams, TopicApi, Transport, TransportLayer, leader_of,
+    About, Access, AdminApi, CONNECTION_CALLS, ClientSignal, ClusterApi, CommitApi, DeadLetterApi, DependencyApi,
+    ForClient, KubemqApi, Leader, MESSAGE_BYTES, Memory, NamesCluster, NamesLeader, QueueApi, SagaApi, ScalerApi,
+    ScheduleApi, Settings, SingletonApi, Spawner, Streams, TopicApi, Transport, TransportLayer, leader_of,
 };
 use ticketrail_node::{Clock, Handle};
 use ticketrail_proto::FILE_DESCRIPTOR_SET;
@@ -64,7 +64,7 @@ pub(crate) const HEAD_BYTES: u32 = 128 << 10;
 const REFUSED_CALLS: usize = 1_024;
 /// The largest request of KEDA's, in bytes. It is read before the caller is known.
 const TRIGGER_BYTES: usize = 64 << 10;
-/// The events of this call count as received once they are written.
+/// The events of this call have no ack, so the state of its connection stands in for one.
 const SUBSCRIBE_TO_EVENTS: &str = "/kubemq.kubemq/SubscribeToEvents";
 /// The services of this package are on the port between peers.
 const PEER_PACKAGE: &str = "ticketrail.raft.v1";
@@ -96,8 +96,13 @@ impl Services {
         let resets = whence.clone();
         let connection = OpenResponses::new(Box::new(connection), needs_trailers.clone())
             .on_reset(move || resets.iter().for_each(Whence::note_reset));
+        let signal = connection.signal();
         let answer: Answer = Box::new(move |mut request| {
             needs_trailers.learn_from(request.headers());
+            if request.uri().path() == SUBSCRIBE_TO_EVENTS {
+                signal.send_replace(false);
+                request.extensions_mut().insert(ClientSignal(signal.subscribe()));
+            }
             if let Some(whence) = request.extensions().get::<Whence>() {
                 if request.uri().path() == SUBSCRIBE_TO_EVENTS {
                     whence.shorten_buffer();

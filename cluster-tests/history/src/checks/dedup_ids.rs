@@ -23,7 +23,7 @@ pub(super) struct DedupIds {
 enum Ended {
     /// In its queue; when it expires.
     Not { expires: u64 },
-    /// A dead letter: its id is remembered for its window, unless it is taken away there.
+    /// A dead letter: its id is remembered at least for its window, unless it is taken away there.
     Dead,
     /// Gone, its id remembered for its window.
     Finished,
@@ -69,6 +69,7 @@ impl Check for DedupIds {
                         format!("at position {cp}: the dedup id {dedup} was answered with message {}, but its first one is {first}", turn.id)
                     });
                     let free = known.is_some_and(|(_, until)| match self.fates.get(&turn.id) {
+                        Some(Ended::Dead) if at.fates.is_safe => false,
                         Some(Ended::Dead | Ended::Finished) => now >= until,
                         Some(Ended::Freed) => true,
                         Some(Ended::Not { .. } | Ended::Unsure) | None => false,

@@ -27,7 +27,7 @@ impl Model {
                 let queue = self.names.get(q).and_then(|id| self.queues.get(id));
                 match queue.and_then(|queue| queue.dedup.get(dd.as_str())) {
                     None => return Found::Nowhere,
-                    Some(known) if known.ended.is_some() && self.clock.cluster >= known.until => return Found::Nowhere,
+                    Some(known) if known.is_free(self.clock.cluster, self.is_safe) => return Found::Nowhere,
                     Some(known) if known.ended.is_some() => return Found::Finished,
                     Some(known) => known.id,
                 }
@@ -71,7 +71,7 @@ impl Model {
             return refused(Refusal::new("INVALID"));
         }
         let waits = due > now;
-        let in_line = message.line() != 0;
+        let (in_line, group) = (message.line() != 0, message.line_group());
         queue.head.changed = true;
         match state {
             State::Blocked => {
@@ -92,12 +92,15 @@ impl Model {
             }
             State::Delayed { due: before } => {
                 self.timers.drop(Timer::message(before, at, lane, sequence), now);
+                let is_punctual = self.is_safe && waits;
+                if let Some(message) = self.queue_mut(at)?.messages.get_mut(&sequence) {
+                    message.state = State::Delayed { due };
+                    message.more.iter_mut().for_each(|more| more.is_punctual = is_punctual);
+                }
                 if waits {
-                    if let Some(message) = self.queue_mut(at)?.messages.get_mut(&sequence) {
-                        message.state = State::Delayed { due };
-                    }
                     self.timers.set(Timer::message(due, at, lane, sequence));
                 } else {
+                    self.join_overdue(at, group.filter(|_| !in_line))?;
                     self.come_due(at, sequence, in_line)?;
                 }
             }

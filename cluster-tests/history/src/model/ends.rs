@@ -41,6 +41,9 @@ impl Model {
     /// A message comes to a queue, to be ready at `due`, under the next sequence. Returns that, and its id.
     pub(super) fn arrive(&mut self, at: u64, mut message: Message, due: u64, born: bool) -> Step<(u64, MessageId)> {
         let now = self.clock.cluster;
+        if due <= now {
+            self.join_overdue(at, message.line_group())?;
+        }
         let key = self.key_in(at, &message);
         let queue = self.queue_mut(at)?;
         let sequence = queue.head.last_sequence + 1;
@@ -122,11 +125,10 @@ impl Model {
             self.timers.drop(Timer::expiry(message.expires(), message.id), now);
         }
         self.moved.remove(&message.id);
+        let has_outcome =
+            if let End::Acked(output) = end { self.retain(at, sequence, &message, output)? } else { false };
         if let Some(dedup) = message.more.as_ref().and_then(|more| more.dedup.as_deref()) {
-            self.finish_dedup(message.id, dedup, end)?;
-        }
-        if let End::Acked(output) = end {
-            self.retain(at, sequence, &message, output)?;
+            self.finish_dedup(message.id, dedup, end, has_outcome && self.is_safe)?;
         }
         let mut blocked = None;
         if let (Some(group), line @ 1..) = (message.group(), message.line())
@@ -141,8 +143,8 @@ impl Model {
     }
 
     /// The message of a dedup id has left a queue: the one that remembers it, or the dead letters.
-    fn finish_dedup(&mut self, id: MessageId, dedup: &str, end: End) -> Step {
-        let now = self.clock.cluster;
+    fn finish_dedup(&mut self, id: MessageId, dedup: &str, end: End, has_outcome: bool) -> Step {
+        let (now, is_safe) = (self.clock.cluster, self.is_safe);
         if !self.queues.contains_key(&id.queue) {
             return Ok(());
         }
@@ -155,9 +157,9 @@ impl Model {
             End::Dropped => Some(First::Dropped),
             End::Moved { .. } => Some(First::Dead),
         };
-        known.ended = ended;
+        (known.ended, known.has_outcome) = (ended, has_outcome);
         let known = *known;
-        if ended.is_none() || now >= known.until {
+        if ended.is_none() || (known.is_free(now, is_safe) && !has_outcome) {
             queue.forget(dedup);
             queue.head.changed = true;
             self.drop_dedup_timer(&known);
@@ -165,24 +167,24 @@ impl Model {
         Ok(())
     }
 
-    /// Keeps what came of a message, if its queue does so.
-    fn retain(&mut self, at: u64, sequence: u64, message: &Message, output: Option<Output>) -> Step {
+    /// Keeps what came of a message, if its queue does so. Returns whether it has.
+    fn retain(&mut self, at: u64, sequence: u64, message: &Message, output: Option<Output>) -> Step<bool> {
         let now = self.clock.cluster;
         let queue = self.queue_mut(at)?;
         let keep = queue.settings.retain;
         if keep == 0 {
-            return Ok(());
+            return Ok(false);
         }
         if queue.outcomes.len() >= RETAINED {
             queue.head.stats.outcomes_dropped += 1;
-            return Ok(());
+            return Ok(false);
         }
         let h = output.map_or_else(|| fingerprint(b""), |output: Output| -> Hash { output.h });
         let (id, until) = (message.id, now + keep);
         queue.outcomes.insert(sequence, Outcome { id, at: now, until, rc: message.receive_count, h });
         self.timers.set(Timer::done(until, id));
         self.done.insert((id.queue, id.sequence), (at, sequence));
-        Ok(())
+        Ok(true)
     }
 
     /// The time to live of a message is over. Returns its place where it is a dead letter now.
@@ -218,7 +220,12 @@ impl Model {
             None => {
                 // Dead-letter queues have the built-in defaults, whatever their namespace says.
                 let told = if let Some(SettleOutcome::Dead { q, .. }) = told { Some(*q) } else { None };
-                self.make_queue(&target, super::settings::Resolved::default(), KeySettings::default(), told)?
+                self.make_queue(
+                    &target,
+                    super::settings::Resolved::built_in(self.is_safe),
+                    KeySettings::default(),
+                    told,
+                )?
             }
         };
         let dead = DeadLetter { q: source, why: why.into(), rc: message.receive_count, f: message.failures };
@@ -231,6 +238,7 @@ impl Model {
             receive_count: 0,
             failures: 0,
             window_from: 0,
+            window_doubt: 0,
             expiries: 0,
             dead: Some(Box::new(dead)),
             more,

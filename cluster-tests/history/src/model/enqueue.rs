@@ -28,9 +28,11 @@ pub(super) enum Beyond {
 
 impl Queue {
     /// The refusal of one more message by the `max_depth` of its key.
-    fn key_refusal(&self, message: &NewMessage) -> Option<Refusal> {
+    fn key_refusal(&self, message: &NewMessage, has_shares: bool) -> Option<Refusal> {
         let key = message.key(&self.keys.settings.key_by).unwrap_or_default();
-        (self.keys.are_on() && self.keys.is_full(key)).then(|| Refusal {
+        let (bounds, held) = self.bounds();
+        let share = bounds.share(&held, message.n).filter(|_| has_shares && !self.keys.settings.key_by.is_empty());
+        (self.keys.are_on() && self.keys.is_full(key, share)).then(|| Refusal {
             bound: Some("key_max_depth".into()),
             key: Some(key.into()),
             again: Some(1_000),
@@ -81,13 +83,13 @@ impl Model {
         {
             return Ok(first);
         }
-        let priority = m.priority();
+        let (priority, is_safe) = (m.priority(), self.is_safe);
         let queue = self.queue_mut(at)?;
         if queue.closed {
             return refused("QUEUE_CLOSED");
         }
         let passed = queue.refusal(&Newcomer { bytes: m.n, priority, delayed: due > now }, now);
-        let passed = passed.or_else(|| queue.key_refusal(m).filter(|_| beyond != Beyond::CountCopy));
+        let passed = passed.or_else(|| queue.key_refusal(m, is_safe).filter(|_| beyond != Beyond::CountCopy));
         let bounded = beyond == Beyond::Refuse;
         queue.head.stats.over_bound += u64::from(passed.is_some() && !bounded);
         if let Some(refusal) = passed.filter(|_| bounded) {
@@ -105,6 +107,7 @@ impl Model {
         let group = if more.g.is_empty() { None } else { Some(self.group(&more.g)) };
         let extra = Extra {
             group,
+            is_punctual: is_safe,
             dedup: (!more.dd.is_empty()).then(|| more.dd.as_str().into()),
             expires,
             tries: more.tries,
@@ -126,6 +129,7 @@ impl Model {
             receive_count: 0,
             failures: 0,
             window_from: 0,
+            window_doubt: 0,
             expiries: 0,
             dead: None,
             more: (m.more.is_some() || expires != 0).then(|| Box::new(extra)),
@@ -133,7 +137,7 @@ impl Model {
         let (seq, id) = self.arrive(at, message, due, true)?;
         if !more.dd.is_empty() {
             let until = now + window;
-            let dedup = Dedup { id, until, ended: None, shares_timer: self.shares_dedup_timers };
+            let dedup = Dedup { id, until, ended: None, has_outcome: false, shares_timer: self.shares_dedup_timers };
             self.queue_mut(at)?.remember(&more.dd, dedup);
             self.timers.set(Timer::dedup(&dedup));
         }
@@ -150,16 +154,19 @@ impl Model {
     /// Whether a queue remembers a dedup id.
     fn remembers(&self, at: u64, dd: &str) -> bool {
         let known = self.queues.get(&at).and_then(|queue| queue.dedup.get(dd));
-        known.is_some_and(|known| known.ended.is_none() || self.clock.cluster < known.until)
+        known.is_some_and(|known| !known.is_free(self.clock.cluster, self.is_safe))
     }
 
     /// The answer to an enqueue whose dedup id is remembered.
     fn duplicate(&mut self, at: u64, dd: &str) -> Step<Option<EnqueueOutcome>> {
         let now = self.clock.cluster;
         let Some(known) = self.queue_mut(at)?.dedup.get(dd).copied() else { return Ok(None) };
-        if known.ended.is_some() && now >= known.until {
-            self.drop_dedup_timer(&known);
-            self.queue_mut(at)?.forget(dd);
+        if known.is_free(now, self.is_safe) {
+            // One that leads to an outcome stays if the new message is refused.
+            if !known.has_outcome {
+                self.drop_dedup_timer(&known);
+                self.queue_mut(at)?.forget(dd);
+            }
             return Ok(None);
         }
         let queue = self.queue_mut(at)?;

@@ -3,7 +3,7 @@
 use super::ends::End;
 use super::queue::{Queue, State};
 use super::timers::Timer;
-use super::{Model, Pick, Step, unexpected, wrong};
+use super::{Model, Pick, Step, Stop, unexpected, wrong};
 use crate::format::{Applied, ExpiredLease, Remains, SettleOutcome};
 use crate::rules::failure::{Failed, Next, Policy, Tried};
 
@@ -119,7 +119,7 @@ impl Model {
         told: Option<&SettleOutcome>,
         pick: Pick<'_>,
     ) -> Step<SettleOutcome> {
-        let now = self.clock.cluster;
+        let (now, is_safe) = (self.clock.cluster, self.is_safe);
         let queue = self.queue_mut(at)?;
         let (policy, window) = (policy(queue, sequence), queue.settings.window);
         let Some(message) = queue.messages.get_mut(&sequence) else {
@@ -133,9 +133,12 @@ impl Model {
         } else {
             message.expiries = 0;
         }
-        if message.failures == 0 || now.saturating_sub(message.window_from) >= window {
-            message.failures = 0;
-            message.window_from = now;
+        let is_over = |doubt: u64| (1..=(now + doubt).saturating_sub(message.window_from)).contains(&window);
+        if message.failures > 0 && is_over(0) != is_over(message.window_doubt) {
+            return Err(Stop::Unsure("the failure window depends on a backoff that the log does not tell".into()));
+        }
+        if message.failures == 0 || is_over(0) {
+            (message.failures, message.window_from, message.window_doubt) = (0, now, 0);
         }
         message.failures += 1;
         let (failures, expiries, expired) = (message.failures, message.expiries, message.is_expired(now));
@@ -180,7 +183,12 @@ impl Model {
         let Some(message) = queue.messages.get_mut(&sequence) else { return Ok(SettleOutcome::Gone) };
         message.state = State::Delayed { due: now + waits };
         let timer = Timer::message(now + waits, at, message.lane(), sequence);
-        if matches!(told, Some(SettleOutcome::Gone | SettleOutcome::Unseen)) && wait.start() < wait.end() {
+        let is_unseen = matches!(told, Some(SettleOutcome::Gone | SettleOutcome::Unseen));
+        if is_safe {
+            message.window_from += waits;
+            message.window_doubt += if is_unseen { waits - wait.start() } else { 0 };
+        }
+        if is_unseen && wait.start() < wait.end() {
             self.timers.set_unseen(now + wait.start(), now + waits);
         } else {
             self.timers.set(timer);

@@ -22,6 +22,19 @@ impl Model {
         number
     }
 
+    /// Before anything else joins a line, the delayed messages whose time has come do.
+    pub(super) fn join_overdue(&mut self, at: u64, group: Option<Group>) -> Step {
+        let Some(queue) = self.queues.get(&at).filter(|_| group.is_some()) else { return Ok(()) };
+        let is_overdue = |(due, sequence): &(u64, u64)| {
+            queue.messages.get(sequence).is_some_and(|message| {
+                let is_outside = message.more.as_ref().is_some_and(|more| more.is_punctual && more.line == 0);
+                is_outside && message.line_group() == group && message.state == State::Delayed { due: *due }
+            })
+        };
+        let overdue: Vec<_> = self.timers.due_messages(at, self.clock.cluster).filter(is_overdue).collect();
+        overdue.into_iter().try_for_each(|(_, sequence)| self.come_due(at, sequence, false))
+    }
+
     /// A message joins its group's line, if it has one. Whether it may be received: it is the head, or stands in no line.
     pub(super) fn join(&mut self, id: u64, sequence: u64) -> Step<bool> {
         let queue = self.queue_mut(id)?;

@@ -97,9 +97,10 @@ impl Keys {
         !self.settings.rules.is_empty() || self.table.values().any(|key| key.depth > 0)
     }
 
-    /// Whether a key has as many messages as it may have.
-    pub(crate) fn is_full(&self, name: &str) -> bool {
-        let most = self.settings.limits(name).max_depth;
+    /// Whether a key has as many messages as it may have. `share` is the limit of one that has no `max_depth`.
+    pub(crate) fn is_full(&self, name: &str, share: Option<u64>) -> bool {
+        let share = share.filter(|_| self.settings.rules.get(name).is_none_or(|rule| rule.max_depth.is_none()));
+        let most = Some(self.settings.limits(name).max_depth).filter(|most| *most > 0).or(share).unwrap_or(0);
         most > 0 && self.table.get(name).is_some_and(|key| key.depth >= most)
     }
 

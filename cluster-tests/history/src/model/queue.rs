@@ -24,8 +24,10 @@ pub(crate) struct Message {
     pub(crate) state: State,
     pub(crate) receive_count: u32,
     pub(crate) failures: u32,
-    /// When the window opened in which failures are counted.
+    /// When the window opened in which failures are counted, plus the backoffs since then.
     pub(crate) window_from: u64,
+    /// By how much those backoffs may have been shorter, because the log does not tell their jitter.
+    pub(crate) window_doubt: u64,
     /// Leases in a row that ran out.
     pub(crate) expiries: u32,
     pub(crate) dead: Option<Box<DeadLetter>>,
@@ -40,6 +42,8 @@ pub(crate) struct Extra {
     pub(crate) line: u64,
     /// Until when it waits once it is the head; 0: not at all.
     pub(crate) waits: u64,
+    /// Whether it joins its line at its due time, even if no tick comes.
+    pub(crate) is_punctual: bool,
     pub(crate) dedup: Option<Box<str>>,
     /// When it expires; 0: never.
     pub(crate) expires: u64,
@@ -127,6 +131,15 @@ pub(crate) struct Dedup {
     pub(crate) until: u64,
     /// How its message ended here, if it has; one that is a dead letter may have ended there since.
     pub(crate) ended: Option<First>,
+    /// Whether it leads to the outcome of its message.
+    pub(crate) has_outcome: bool,
+}
+
+impl Dedup {
+    /// Whether a new message may have the id. With `is_safe`, a dead letter holds it.
+    pub(crate) fn is_free(&self, now: u64, is_safe: bool) -> bool {
+        now >= self.until && self.ended.is_some_and(|ended| !is_safe || ended != First::Dead)
+    }
 }
 
 /// What came of a message.
@@ -433,6 +446,7 @@ impl Queue {
 
     /// Remembers a dedup id.
     pub(crate) fn remember(&mut self, dedup: &str, known: Dedup) {
+        self.forget(dedup);
         self.dedup_of.insert(known.id.sequence, dedup.into());
         self.dedup.insert(dedup.into(), known);
     }

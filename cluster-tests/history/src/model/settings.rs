@@ -25,20 +25,21 @@ pub(crate) struct Resolved {
     pub(crate) on_exhausted: Remains,
 }
 
-impl Default for Resolved {
-    fn default() -> Self {
+impl Resolved {
+    /// Those of a new queue. `is_safe`: the format is at least 13.
+    pub(crate) fn built_in(is_safe: bool) -> Self {
         Self {
             max_depth: 1_000_000,
             max_bytes: 0,
             lease: 60_000,
             max_attempts: 20,
-            window: 86_400_000,
+            window: if is_safe { 0 } else { 86_400_000 },
             base: 1_000,
             cap: 600_000,
             dead_letters: String::new(),
             max_wait: 0,
             expected_rate: 0,
-            on_group: OnGroup::Continue,
+            on_group: if is_safe { OnGroup::Block } else { OnGroup::Continue },
             shed: Vec::new(),
             ttl: 0,
             retain: 0,
@@ -47,9 +48,7 @@ impl Default for Resolved {
             on_exhausted: Remains::DeadLetter,
         }
     }
-}
 
-impl Resolved {
     /// With what `changes` says.
     pub(crate) fn with(self, changes: &Settings) -> Self {
         Self {
@@ -82,7 +81,7 @@ impl Resolved {
     pub(crate) fn in_range(&self) -> bool {
         LEASES.contains(&self.lease)
             && limits::check_retry(Some(self.max_attempts), Some(self.base), Some(self.cap)).is_ok()
-            && limits::FAILURE_WINDOWS.contains(&self.window)
+            && (self.window == 0 || limits::FAILURE_WINDOWS.contains(&self.window))
             && self.max_wait <= DELAY
             && self.expected_rate <= 1_000_000_000
             && limits::check_shed(self.shed.iter().copied()).is_ok()

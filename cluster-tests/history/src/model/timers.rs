@@ -100,6 +100,13 @@ impl Timers {
         self.set.keys().take_while(|timer| timer.due <= now).take(TICK).count() as u64
     }
 
+    /// The due time and the sequence of each message of a queue whose timer is due, in the order of the timers.
+    pub(crate) fn due_messages(&self, queue: u64, now: u64) -> impl Iterator<Item = (u64, u64)> {
+        let due = self.set.keys().take_while(move |timer| timer.due <= now);
+        due.filter(move |timer| (timer.what, timer.queue) == (What::Message, queue))
+            .map(|timer| (timer.due, timer.sequence))
+    }
+
     /// A timer was set for some time between `from` and `to`, for a message that is gone by now.
     pub(crate) fn set_unseen(&mut self, from: u64, to: u64) {
         self.unseen.push((from, to));
@@ -259,9 +266,25 @@ impl Model {
         Ok(all)
     }
 
+    /// The dedup id of the message that was born at this place leads to its outcome no longer.
+    fn end_outcome(&mut self, at: u64, sequence: u64) -> Step {
+        let dedup = self.queues.get(&at).and_then(|queue| queue.dedup_of.get(&sequence)).cloned();
+        let (Some(dedup), now) = (dedup, self.clock.cluster) else { return Ok(()) };
+        let queue = self.queue_mut(at)?;
+        let Some(known) = queue.dedup.get_mut(&dedup).filter(|known| known.has_outcome) else { return Ok(()) };
+        known.has_outcome = false;
+        if now >= known.until {
+            queue.forget(&dedup);
+            queue.head.changed = true;
+        }
+        Ok(())
+    }
+
     fn fire(&mut self, timer: Timer) -> Step {
         let Timer { due, what, queue: mut at, lane, mut sequence } = timer;
+        let (now, is_safe) = (self.clock.cluster, self.is_safe);
         if what == What::Done {
+            self.end_outcome(at, sequence)?;
             // An outcome is kept where its message was acked.
             let Some(acked_in) = self.done.get(&(at, sequence)) else { return Ok(()) };
             (at, sequence) = *acked_in;
@@ -301,7 +324,9 @@ impl Model {
                     let dedup = queue.dedup_of.get(&sequence).cloned();
                     let known = dedup.as_ref().and_then(|dedup| queue.dedup.get(dedup));
                     if let Some(dedup) = dedup
-                        && known.is_some_and(|known| Timer::dedup(known) == timer && known.ended.is_some())
+                        && known.is_some_and(|known| {
+                            Timer::dedup(known) == timer && known.is_free(now, is_safe) && !known.has_outcome
+                        })
                     {
                         queue.forget(&dedup);
                         queue.head.changed = true;

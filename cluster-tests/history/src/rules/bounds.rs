@@ -77,6 +77,16 @@ impl Bounds<'_> {
         None
     }
 
+    /// The most messages of a key without a `max_depth`: as many as would still fit, but at least one. Once half of `max_bytes` is used,
+    /// each counts with the mean size or the newcomer's `bytes`, whichever is more.
+    pub fn share(&self, held: &Usage, bytes: u64) -> Option<u64> {
+        let size = held.bytes.checked_div(held.depth).map_or(0, |mean| mean.max(bytes));
+        let by_depth = (self.max_depth > 0).then(|| self.max_depth.saturating_sub(held.depth));
+        let is_half_used = self.max_bytes > 0 && 2 * held.bytes >= self.max_bytes;
+        let by_bytes = (is_half_used && size > 0).then(|| self.max_bytes.saturating_sub(held.bytes) / size);
+        by_depth.into_iter().chain(by_bytes).min().map(|free| free.max(1))
+    }
+
     /// The bound that refuses one more message.
     pub fn refusal(&self, held: &Usage, newcomer: &Newcomer, pace: Option<Pace>) -> Option<Full> {
         if let Some(full) = self.by_size(held, newcomer.bytes, pace) {

@@ -92,6 +92,7 @@ pub(super) fn saga(name: &str, deadline: i64, steps: Vec<v1::SagaStep>) -> v1::S
             after: seconds(15),
         }),
         retention: None,
+        id_retention: None,
         events: None,
         search: Vec::new(),
     }

@@ -76,7 +76,6 @@ impl Participant {
             queue,
             more_queues: more_queues.into(),
             max_messages: 1,
-            later_steps_first: first.is_multiple_of(2),
             answers_checks: true,
             wait: Some(duration(WAIT)),
             lease: Some(duration(self.lease)),

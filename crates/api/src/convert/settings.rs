@@ -219,7 +219,7 @@ mod tests {
             (v1::QueueSettings { lease: seconds(0), ..none() }, "settings.lease"),
             (v1::QueueSettings { lease: seconds(43_201), ..none() }, "settings.lease"),
             (v1::QueueSettings { max_attempts: Some(101), ..none() }, "settings.max_attempts"),
-            (v1::QueueSettings { failure_window: seconds(0), ..none() }, "settings.failure_window"),
+            (v1::QueueSettings { failure_window: seconds(-1), ..none() }, "settings.failure_window"),
             (v1::QueueSettings { failure_window: seconds(366 * 86_400 + 1), ..none() }, "settings.failure_window"),
             (v1::QueueSettings { backoff_base: nanos, ..none() }, "settings.backoff_base"),
             (v1::QueueSettings { backoff_base: seconds(86_401), ..none() }, "settings.backoff_base"),

@@ -147,6 +147,7 @@ impl From<&Rejection> for Refusal {
             Rejection::SagaNotFound(why) => saga::not_found(why),
             Rejection::SagaDefinitionNotFound(why) => saga::definition_not_found(why),
             Rejection::SagaExists(why) => saga::exists(why),
+            Rejection::SagaIdUsed(why) => saga::id_used(why),
             Rejection::SagaTooLate(why) => saga::too_late(why),
             Rejection::SagaStepLeased(why) => saga::step_leased(why),
             Rejection::SagaStepNotWaiting(why) => saga::step_not_waiting(why),
@@ -246,8 +247,8 @@ fn full_refusal(full: &Full) -> Refusal {
     };
     if let Some(key) = key {
         let text = format!(
-            "expected room for the key {key:?} in queue {name:?}, but it is full: {bound} is {limit} and it holds {held}; retry after \
-             {retry_after_ms} ms, or raise {bound} or the max_depth of the key's rule"
+            "the key {key:?} in queue {name:?} is full: it may hold {limit} messages and holds {held}; retry after {retry_after_ms} ms, \
+             or set a higher {bound} or a max_depth in the key's rule"
         );
         return refusal(Code::ResourceExhausted, text)
             .with("key", key)
@@ -272,6 +273,10 @@ fn full_refusal(full: &Full) -> Refusal {
         "dedup_ids" => format!(
             "expected room for a dedup id in queue {name:?}, but it remembers {held} of at most {limit}; retry after \
              {retry_after_ms} ms, shorten its dedup_window, or send without a dedup id"
+        ),
+        "group_overdue" => format!(
+            "over {limit} delayed messages of this group in queue {name:?} have just become due, and go first; retry after \
+             {retry_after_ms} ms"
         ),
         _ => format!(
             "expected room in queue {name:?}, but it is full: {bound} is {limit} and it holds {held}; retry after \

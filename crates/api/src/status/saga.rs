@@ -3,11 +3,12 @@
 use ticketrail_core::Rejection;
 use ticketrail_core::command::{SagaKey, SagaName};
 use ticketrail_core::query::SagaPhase;
-use ticketrail_core::reply::{SagaLimit, SagaStepRef, SagasUnfinished, StepObstacle};
+use ticketrail_core::reply::{SagaIdUsed, SagaLimit, SagaStepRef, SagasUnfinished, StepObstacle};
 use ticketrail_proto::reason;
 use tonic::Code;
 
 use super::{Refusal, argument};
+use crate::convert::field::timestamp_of_ms;
 
 impl Refusal {
     fn of_saga(self, saga: &SagaKey) -> Self {
@@ -78,6 +79,17 @@ pub(super) fn exists(saga: &SagaKey) -> Refusal {
         "expected the input and the content type with which saga {} {:?} started, but these are not the same; use another id, \
          or send the same ones",
         saga.definition, saga.id
+    );
+    Refusal::new(Code::AlreadyExists, reason::SAGA_EXISTS, text).of_saga(saga)
+}
+
+/// A saga that is forgotten has had the id.
+pub(super) fn id_used(SagaIdUsed { saga, until_ms }: &SagaIdUsed) -> Refusal {
+    let text = format!(
+        "saga {} {:?} has ended, and its id is refused until {}, because another saga would get its idempotency keys; use a new id",
+        saga.definition,
+        saga.id,
+        timestamp_of_ms(*until_ms)
     );
     Refusal::new(Code::AlreadyExists, reason::SAGA_EXISTS, text).of_saga(saga)
 }

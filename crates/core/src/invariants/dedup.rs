@@ -8,6 +8,10 @@ use crate::queue::message::MessageRecord;
 pub(super) fn check(image: &Image) -> Result<(), String> {
     for ((queue, id), record) in &image.dedups {
         let is_dead = Ended::of(record).map_err(|fault| fault.to_string())? == Ended::DeadLettered;
+        let has_outcome = image.retained_outcomes.contains_key(&(record.place.queue, record.place.sequence));
+        if record.has_outcome && !has_outcome || record.over && record.finished && !is_dead && !record.has_outcome {
+            return Err(format!("queue {queue}: the dedup id {id:?} leads to nothing: {record:?}"));
+        }
         if !image.queues.contains_key(queue) || (record.finished && !is_dead) {
             continue;
         }

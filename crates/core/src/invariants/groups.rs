@@ -5,9 +5,27 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Image;
 use crate::first_release::leftovers;
+use crate::ids::{Place, QueueId};
+use crate::keys::Key;
+use crate::queue::group_due;
 use crate::queue::message::{MessageRecord, position};
 
+/// No entry outlasts the wait of its message.
+fn check_dues(image: &Image) -> Result<(), String> {
+    let waiting = image.messages.iter().filter_map(|(at, (_, message))| {
+        let state = image.states.get(at).filter(|state| state.is_before_its_group())?;
+        let place = Place::from_parts(QueueId(at.0), state.space_priority, at.1)?;
+        Some(group_due::entry_key(place, &message.group, state.due_ms?))
+    });
+    let waiting: BTreeSet<Key> = waiting.collect();
+    match image.group_dues.iter().find(|key| !waiting.contains(key.as_ref())) {
+        Some(key) => Err(format!("no message waits to join its group under {key:?}")),
+        None => Ok(()),
+    }
+}
+
 pub(super) fn check(image: &Image) -> Result<(), String> {
+    check_dues(image)?;
     let mut behind: BTreeSet<(u64, String, u64, u64)> = BTreeSet::new();
     let mut joined: BTreeMap<(u64, String), Vec<(u64, u64)>> = BTreeMap::new();
     let is_ordered = |message: &MessageRecord| {

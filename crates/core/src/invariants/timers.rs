@@ -14,6 +14,7 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
     let mut windows = BTreeSet::new();
     let mut outcomes = BTreeSet::new();
     let mut event_ids = BTreeSet::new();
+    let mut used_ids = BTreeSet::new();
     for key in &image.timers {
         let header = &image.header;
         let done = if key.first() == Some(&b't') { &header.timers_done } else { &header.saga_timers_done };
@@ -27,6 +28,7 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
             Timer::DedupWindow { due, place } => windows.insert((place.queue.0, place.sequence, due)),
             Timer::RetainedOutcome { due, place } => outcomes.insert((place.queue.0, place.sequence, due)),
             Timer::EventId { due, topic, number } => event_ids.insert((topic, number, due)),
+            Timer::UsedSagaId { due, hash } => used_ids.insert((hash.key(), due)),
             // `Image` has its ids.
             Timer::DedupWindows { .. } => continue,
             // See the invariants of sagas, of causes and of keys.
@@ -73,6 +75,10 @@ pub(super) fn check(image: &Image) -> Result<(), String> {
         if !event_ids.contains(&(*topic, record.number, record.until_ms)) {
             return Err(format!("the event id {id:?} is kept until {}, but has no timer", record.until_ms));
         }
+    }
+    if let Some((key, until)) = image.used_ids.iter().find(|(key, until)| !used_ids.contains(&(key.to_vec(), **until)))
+    {
+        return Err(format!("the id {key:?} of a saga is refused until {until}, but has no timer"));
     }
     for (at, record) in &image.retained_outcomes {
         if !outcomes.contains(&(at.0, at.1, record.until_ms)) {

@@ -77,10 +77,7 @@ fn answer(txn: &mut Txn<'_>, query: &Query) -> Result<Answer, Fault> {
             Answer::Message(known.map(|(_, id)| get(txn, id)).transpose()?.flatten())
         }
         Query::Outcome(id) => Answer::Outcome(outcome(txn, *id)?),
-        Query::OutcomeByDedupId { queue, dedup_id } => {
-            let known = remembered(txn, queue, dedup_id)?;
-            Answer::Outcome(known.map(|(_, id)| outcome(txn, id)).transpose()?.flatten())
-        }
+        Query::OutcomeByDedupId { queue, dedup_id } => Answer::Outcome(outcome_by_dedup_id(txn, queue, dedup_id)?),
         Query::Find { namespace, text, after, limit } => {
             Answer::Findings(find::find(txn, namespace, text, after, *limit)?)
         }
@@ -406,6 +403,14 @@ fn remembered(txn: &mut Txn<'_>, queue: &QueueRef, dedup_id: &str) -> Result<Opt
     Ok(Some((record, MessageId { group: origin.queue.group(), origin })))
 }
 
+/// The outcome of the last message with a dedup id, even if that id is free again.
+fn outcome_by_dedup_id(txn: &mut Txn<'_>, queue: &QueueRef, dedup_id: &str) -> Result<Option<RetainedOutcome>, Fault> {
+    let Some(queue) = txn.queue_id(queue)? else { return Ok(None) };
+    let Some(record) = dedup::stored(txn, queue, dedup_id)? else { return Ok(None) };
+    let origin = message::place(&record.place, &keys::dedup(queue, dedup_id))?;
+    outcome(txn, MessageId { group: origin.queue.group(), origin })
+}
+
 fn first_message(txn: &mut Txn<'_>, queue: &QueueRef, dedup_id: &str) -> Result<Option<FirstMessage>, Fault> {
     let Some((record, id)) = remembered(txn, queue, dedup_id)? else { return Ok(None) };
     let found = message::find_by_origin(txn, id.origin)?;
@@ -513,6 +518,7 @@ fn lease_info(queue: QueueId, sequence: u64, lease: &LeaseRecord) -> LeaseInfo {
         deadline: LeaseTime(lease.deadline_ms),
         granted_index: lease.granted_index,
         granted_at: Timestamp(lease.granted_at_ms),
+        heard_at: Timestamp(lease.granted_at_ms.max(lease.progress_at_ms)),
         worker: lease.worker.clone(),
     }
 }

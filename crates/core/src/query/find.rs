@@ -240,8 +240,15 @@ impl Search<'_, '_> {
 
     /// The message that a queue remembers under this dedup id, wherever it is now, or how it has finished.
     fn by_dedup_id(&mut self, queue: QueueId, name: &str) -> Result<(), Fault> {
-        let Some(record) = dedup::find(self.txn, queue, self.text)? else { return Ok(()) };
-        let Some(id) = record.place.message_id().filter(|_| self.id != Some(record.place)) else { return Ok(()) };
+        let stored = dedup::stored(self.txn, queue, self.text)?;
+        let other = stored.filter(|record| self.id != Some(record.place));
+        let Some(id) = other.and_then(|record| record.place.message_id()) else { return Ok(()) };
+        let Some(record) = dedup::unless_free(self.txn, queue, stored)? else {
+            if stored.is_some_and(|record| record.has_outcome) {
+                self.outcome(id)?.into_iter().for_each(|done| self.add_finished(done));
+            }
+            return Ok(());
+        };
         match message::find_by_origin(self.txn, id.origin)? {
             Some(found) => self.add(&found),
             None => {

@@ -87,8 +87,17 @@ pub struct LeaseInfo {
     pub granted_index: u64,
     /// When it was granted.
     pub granted_at: Timestamp,
+    /// When its worker last reported new progress, or else when it was granted.
+    pub heard_at: Timestamp,
     /// The worker that holds it.
     pub worker: String,
+}
+
+impl LeaseInfo {
+    /// Whether its handler may be hung: its worker only extends it.
+    pub fn is_silent(&self, now: Timestamp) -> bool {
+        now.0.saturating_sub(self.heard_at.0) >= crate::limits::SILENT_AFTER_MS
+    }
 }
 
 /// Where a dead letter comes from, and why.

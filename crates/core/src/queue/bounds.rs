@@ -6,7 +6,7 @@ use crate::planted::{Bug, is_planted};
 use crate::queue::counters::QueueRecord;
 use crate::queue::enqueue::Enqueue;
 use crate::queue::rate::{self, Delivering};
-use crate::queue::settings::ConfigRecord;
+use crate::queue::settings::{ConfigRecord, QueueSettings};
 use crate::rejection::Full;
 use crate::state::header::Header;
 
@@ -117,6 +117,17 @@ pub(crate) fn exceeded_capacity(config: &ConfigRecord, record: &QueueRecord, byt
     let excess = excess.saturating_mul(depth.into()).checked_div(record.bytes.into());
     let excess = excess.and_then(|messages| u64::try_from(messages).ok());
     Some(Full { retry_after_ms: retry_after(config, record, excess), ..bound })
+}
+
+/// How many more messages `max_depth` and `max_bytes` let in, if they have the mean size, or this one if it is larger.
+/// `None`: any number. Bytes are not counted by key, so this estimate holds only once half of `max_bytes` is used.
+pub(crate) fn free(settings: &QueueSettings, record: &QueueRecord, bytes: u64) -> Option<u64> {
+    let (depth, max_depth, max_bytes) = (record.depth(), settings.max_depth(), settings.max_bytes());
+    let by_depth = (max_depth > 0).then(|| max_depth.saturating_sub(depth));
+    let free_bytes = max_bytes.saturating_sub(record.bytes);
+    let mean_bytes = record.bytes.checked_div(depth).filter(|_| max_bytes > 0 && free_bytes <= record.bytes);
+    let by_bytes = mean_bytes.and_then(|mean| free_bytes.checked_div(mean.max(bytes)));
+    by_depth.into_iter().chain(by_bytes).min()
 }
 
 /// `shed`: above a share of `max_depth`, messages below a priority are refused.

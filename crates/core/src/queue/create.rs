@@ -74,7 +74,7 @@ fn create(txn: &mut Txn<'_>, name: &QueueRef, settings: QueueSettings) -> Result
     if txn.rules == Rules::FirstRelease {
         first_release::check_room_in_name(name, &settings)?;
     }
-    settings::check(name, &settings)?;
+    settings::check(txn.header.entry_format(), name, &settings)?;
     if txn.header.queues >= limits::QUEUES {
         return Err(Rejection::QueuesFull(LimitReached { limit: limits::QUEUES }));
     }
@@ -84,7 +84,7 @@ fn create(txn: &mut Txn<'_>, name: &QueueRef, settings: QueueSettings) -> Result
 /// Creates a dead-letter queue. Nothing may stop the move of a dead letter: neither the limit on queues, nor a name
 /// that leaves no room for the suffix of another dead-letter queue.
 pub(crate) fn by_move(txn: &mut Txn<'_>, name: &QueueRef) -> QueueId {
-    add(txn, name, txn.rules.queue_defaults())
+    add(txn, name, settings::built_in(txn))
 }
 
 /// Creates the queue of a saga's message, which nothing may stop either. Of its namespace's defaults, it has those of keys.
@@ -94,7 +94,7 @@ pub(crate) fn by_saga(txn: &mut Txn<'_>, name: &QueueRef) -> Result<QueueId, Fau
     }
     let (QueueSettings { key_by, key_max_leased, key_rate_milli, key_burst, key_max_depth, .. }, _) =
         defaults(txn, name)?;
-    let others = txn.rules.queue_defaults();
+    let others = settings::built_in(txn);
     Ok(add(txn, name, QueueSettings { key_by, key_max_leased, key_rate_milli, key_burst, key_max_depth, ..others }))
 }
 

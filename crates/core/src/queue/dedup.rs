@@ -1,6 +1,7 @@
 //! Dedup ids: a queue remembers a producer's own key until its window is over and its message is finished
 //! (docs/semantics.md "Dedup ids"). The record stays in the queue of the enqueue, also if the message becomes a dead
-//! letter. Then the id is remembered as long as the dead letter exists.
+//! letter. Then the id is remembered as long as the dead letter exists. The record also stays as long as a retained outcome, which it
+//! leads to, but the id is then free for a new message.
 //!
 //! Ids are often random, so to read a record costs more than all the rest of an ack. Most acks therefore leave it as it is: if the
 //! message of a *light* record is gone without another end being noted, it was acked.
@@ -88,6 +89,16 @@ pub(crate) struct DedupRecord {
     /// Whether it has a shared timer, and an ack may have left it unfinished.
     #[prost(bool, tag = "6")]
     pub is_light: bool,
+    /// Whether the outcome of its message is retained.
+    #[prost(bool, tag = "7")]
+    pub has_outcome: bool,
+}
+
+impl DedupRecord {
+    /// Whether its finished message is a dead letter that keeps the id beyond the window.
+    fn is_held_by_dead_letter(&self, txn: &Txn<'_>) -> bool {
+        self.ended == i32::from(Ended::DeadLettered) && txn.header.has(Feature::LastingDedupIds)
+    }
 }
 
 pub(crate) fn dedup_key(queue: QueueId, id: &str) -> Key {
@@ -116,7 +127,7 @@ impl Ended {
     }
 }
 
-/// The record of a dedup id, unless the id is free. It is free when its window is over and its message has finished,
+/// The record of a dedup id, unless the id is free. It is free when its window is over and its message is gone,
 /// even if its timer has not fired yet; and when its message was purged, from this queue or from its dead-letter queue.
 pub(crate) fn find(txn: &mut Txn<'_>, queue: QueueId, id: &str) -> Result<Option<DedupRecord>, Fault> {
     let stored = stored(txn, queue, id)?;
@@ -132,7 +143,7 @@ pub(crate) fn unless_free(
     let Some(record) = stored else { return Ok(None) };
     let record = with_implied_ack(txn, record)?;
     let is_free = if record.finished {
-        let is_over = txn.header.cluster_ms >= record.until_ms;
+        let is_over = txn.header.cluster_ms >= record.until_ms && !record.is_held_by_dead_letter(txn);
         is_over || Ended::of(&record)? == Ended::DeadLettered && !exists(txn, queue, &record)?
     } else {
         was_purged(txn, queue, &record)?
@@ -229,11 +240,23 @@ pub(crate) fn remember(txn: &mut Txn<'_>, place: Place, id: &str, is_new: bool) 
 /// The message with this origin has finished: its dedup id is remembered until the window is over.
 pub(crate) fn finish(txn: &mut Txn<'_>, id: &str, origin: PlaceRecord, ended: Ended) -> Result<(), Fault> {
     let Some((queue, record)) = of(txn, id, origin)? else { return Ok(()) };
-    if record.over || txn.header.cluster_ms >= record.until_ms || is_planted(Bug::DedupForgotten) {
+    let ended = if txn.rules == Rules::FirstRelease { Ended::default() } else { ended };
+    let record = DedupRecord { finished: true, ended: ended.into(), ..record };
+    let is_over = record.over || txn.header.cluster_ms >= record.until_ms;
+    if (is_over && !record.has_outcome && !record.is_held_by_dead_letter(txn)) || is_planted(Bug::DedupForgotten) {
         return forget(txn, queue, id);
     }
-    let ended = if txn.rules == Rules::FirstRelease { Ended::default() } else { ended };
-    txn.put(keys::dedup(queue, id), &DedupRecord { finished: true, ended: ended.into(), ..record });
+    txn.put(keys::dedup(queue, id), &record);
+    Ok(())
+}
+
+/// The outcome of the message with this origin is retained from now on, or no longer.
+pub(crate) fn note_outcome(txn: &mut Txn<'_>, id: &str, origin: PlaceRecord, has_outcome: bool) -> Result<(), Fault> {
+    let Some((queue, record)) = of(txn, id, origin)? else { return Ok(()) };
+    if record.over && !has_outcome {
+        return forget(txn, queue, id);
+    }
+    txn.put(keys::dedup(queue, id), &DedupRecord { finished: true, ended: Ended::Acked.into(), has_outcome, ..record });
     Ok(())
 }
 
@@ -316,9 +339,12 @@ pub(crate) fn fire_all(txn: &mut Txn<'_>, queue: QueueId, due: u64, ids: &[Strin
     Ok(())
 }
 
-/// The window of a dedup id is over. The id is forgotten, or remembered until its message has finished.
+/// The window of a dedup id is over. Its record is deleted, unless it still leads to a message or an outcome.
 fn end_window(txn: &mut Txn<'_>, queue: QueueId, id: &str, record: DedupRecord) -> Result<(), Fault> {
-    if with_implied_ack(txn, record)?.finished || was_purged(txn, queue, &record)? {
+    if !record.has_outcome
+        && unless_free(txn, queue, Some(record))?
+            .is_none_or(|known| known.finished && !known.is_held_by_dead_letter(txn))
+    {
         return forget(txn, queue, id);
     }
     txn.put(keys::dedup(queue, id), &DedupRecord { over: true, ..record });

@@ -14,7 +14,9 @@ use crate::queue::dedup::{DedupRecord, First};
 use crate::queue::message::{Content, MessageRecord, StateRecord, StoredMessage};
 use crate::queue::retry::RetryPolicy;
 use crate::queue::transition::{Cause, apply_transition};
-use crate::queue::{bounds, check_name, create, dedup, find, group, index, key, message, reschedule, settings};
+use crate::queue::{
+    bounds, check_name, create, dedup, find, group, group_due, index, key, message, reschedule, settings,
+};
 use crate::refs::QueueRef;
 use crate::rejection::{Rejection, RejectionRecord, invalid};
 use crate::state::Txn;
@@ -143,10 +145,15 @@ pub(crate) fn run(
         expiry(part, available_at_ms).or_else(|| after(available_at_ms, queue.config.settings.ttl_ms()));
     let expires_at_ms = expires_at_ms.unwrap_or_default();
     let key = key::source::in_queue(txn, id, |_, source| Ok(source.key(content, &part.group)))?;
-    let is_over_key_bound = match key::exceeded_depth(txn, id, &key)? {
+    let is_over_key_bound = match key::exceeded_depth(txn, id, &key, incoming.bytes)? {
         Some(full) if !replaces_acked => return Err(Rejection::Full(full).into()),
         full => full.is_some(),
     };
+    if (available_at_ms <= now || part.reserve_position)
+        && let Some(full) = group_due::exceeded(txn, id, &part.group)?
+    {
+        return Err(Rejection::Full(full).into());
+    }
     if is_over_bound || is_over_key_bound {
         let record = &mut txn.queue_mut(id)?.record;
         record.over_bound = record.over_bound.saturating_add(1);
@@ -218,6 +225,9 @@ fn put_delayed(
     let grouped = !message.group.is_empty();
     index::put_state(txn, place, &StateRecord { due_ms: Some(due), grouped, keyed, ..StateRecord::default() });
     index::set_timer(txn, Timer::MessageDue { due, place });
+    if grouped {
+        group_due::add(txn, place, &message.group, due);
+    }
     if keyed {
         key::add_waiting(txn, queue, &message.key)?;
     }
@@ -252,6 +262,7 @@ pub(crate) fn put_ready(
     let is_head = match &group {
         Some(_) if message.position != 0 => true,
         Some(group) => {
+            group_due::join_overdue(txn, queue, group)?;
             message.position = group::next_position(txn, queue)?;
             group::is_free(txn, queue, group)?
         }

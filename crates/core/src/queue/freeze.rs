@@ -139,6 +139,7 @@ pub(crate) fn stops_timer(txn: &mut Txn<'_>, kind: TimerKind, key: &[u8], value:
                 | Timer::DedupWindows { .. }
                 | Timer::EventId { .. }
                 | Timer::SagaEvents { .. }
+                | Timer::UsedSagaId { .. }
                 | Timer::KeyDue { .. }
                 | Timer::KeyReview { .. }
                 | Timer::LaneHeads { .. },

@@ -12,7 +12,7 @@ use crate::queue::group_move::GroupMoveRecord;
 use crate::queue::message::{MessageRecord, StateRecord};
 use crate::queue::settings::OnGroupFailure;
 use crate::queue::transition::{Cause, apply_transition};
-use crate::queue::{index, message};
+use crate::queue::{group_due, index, message};
 use crate::records::decode;
 use crate::saga::events::binding;
 use crate::state::Txn;
@@ -45,7 +45,7 @@ pub(crate) struct DelayedHeadRecord {
     pub since_ms: u64,
 }
 
-fn of_group(tag: Tag, queue: QueueId, group: &str) -> Builder {
+pub(super) fn of_group(tag: Tag, queue: QueueId, group: &str) -> Builder {
     let length = u16::try_from(group.len()).unwrap_or(u16::MAX);
     let mut builder = Builder::new(tag).number(queue.0);
     builder.0.extend_from_slice(&length.to_be_bytes());
@@ -239,6 +239,7 @@ pub(crate) fn due(txn: &mut Txn<'_>, place: Place, mut state: StateRecord) -> Re
         state.delayed_head = 0;
     } else {
         let message: MessageRecord = txn.existing("a delayed message", &keys::message(place))?;
+        state.due_ms.into_iter().for_each(|due| group_due::remove(txn, place, &message.group, due));
         state.position = next_position(txn, queue)?;
         let is_head = is_free(txn, queue, &message.group)?;
         join(txn, place, &message.group, state.position, is_head);

@@ -6,6 +6,7 @@ use crate::fault::Fault;
 use crate::ids::{Place, PlaceRecord, QueueId, Space};
 use crate::query::MessageState;
 use crate::queue::group::DelayedHeadRecord;
+use crate::queue::group_due;
 use crate::queue::key::{self, AfterLease};
 use crate::queue::lane_search::LaterSteps;
 use crate::queue::lanes::{LaneKind, ReturnRecord};
@@ -141,6 +142,9 @@ pub(crate) fn leave(txn: &mut Txn<'_>, found: &StoredMessage) -> Result<(), Faul
         MessageState::Delayed => {
             if let Some(due) = state.due_ms {
                 drop_timer(txn, Timer::MessageDue { due, place });
+                if state.is_before_its_group() {
+                    group_due::remove(txn, place, &found.message.group, due);
+                }
             }
             remove_delayed_head(txn, place, state.delayed_head);
         }

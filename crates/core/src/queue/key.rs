@@ -27,6 +27,7 @@ pub(crate) mod turns;
 
 use self::record::KeyState;
 use crate::fault::Fault;
+use crate::feature::Feature;
 use crate::ids::{Place, QueueId};
 use crate::queue::bounds;
 use crate::queue::lanes::LaneKind;
@@ -108,14 +109,23 @@ pub(crate) fn sweep(txn: &mut Txn<'_>, place: Place, name: &str, state: &StateRe
     if key.was_outdated { key.review(txn) } else { Ok(()) }
 }
 
-/// The refusal of one more message by the `max_depth` of a key, if it is reached.
-pub(crate) fn exceeded_depth(txn: &mut Txn<'_>, queue: QueueId, name: &str) -> Result<Option<Full>, Fault> {
+/// The refusal of one more message of so many bytes by the `max_depth` of a key, if it is reached. A key without one may hold as much as the queue has
+/// free, so that there is always room for another key.
+pub(crate) fn exceeded_depth(txn: &mut Txn<'_>, queue: QueueId, name: &str, bytes: u64) -> Result<Option<Full>, Fault> {
+    let has_shares = txn.header.has(Feature::KeyShares);
     let found = txn.existing_queue(queue)?;
-    if !found.is_keyed() || (found.config.settings.key_max_depth() == 0 && found.record.key_rules() == 0) {
+    let settings = &found.config.settings;
+    let free = bounds::free(settings, &found.record, bytes).filter(|_| has_shares && !settings.key_by().is_empty());
+    // No key holds more than the whole queue.
+    let free = free.filter(|free| *free <= found.record.depth());
+    if !found.is_keyed() || (settings.key_max_depth() == 0 && found.record.key_rules() == 0 && free.is_none()) {
         return Ok(None);
     }
     let key = KeyState::load(txn, queue, name)?;
-    let full =
-        bounds::full(&txn.existing_queue(queue)?.config, "key_max_depth", key.limits.max_depth, key.record.depth, 1);
+    let limit = match (key.limits.max_depth, free) {
+        (0, Some(free)) if key.rule.max_depth.is_none() => free.max(1),
+        (limit, _) => limit,
+    };
+    let full = bounds::full(&txn.existing_queue(queue)?.config, "key_max_depth", limit, key.record.depth, 1);
     Ok(full.map(|full| Full { key: Some(name.to_owned()), ..full }))
 }

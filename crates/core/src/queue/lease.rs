@@ -95,6 +95,9 @@ pub(crate) struct LeaseRecord {
     /// How many of the replies with it have certainly not arrived.
     #[prost(uint32, tag = "25")]
     pub undelivered: u32,
+    /// When its worker last reported new progress, on cluster time; 0: it has not.
+    #[prost(uint64, tag = "26")]
+    pub progress_at_ms: u64,
 }
 
 pub(crate) fn lease_key(queue: QueueId, sequence: u64) -> Key {

@@ -164,7 +164,7 @@ pub(crate) struct StateRecord {
     /// Failures counted in the window.
     #[prost(uint32, tag = "2")]
     pub failures: u32,
-    /// When the window opened, on cluster time.
+    /// When the window opened, on cluster time, plus the backoffs since then.
     #[prost(uint64, tag = "3")]
     pub window_ms: u64,
     /// How many of its last leases expired in a row.
@@ -219,6 +219,13 @@ pub(crate) struct StateRecord {
     /// How many of its leases no worker has seen.
     #[prost(uint32, tag = "21")]
     pub unseen: u32,
+}
+
+impl StateRecord {
+    /// Whether its message has a group that it has not joined yet, because it is delayed.
+    pub(crate) fn is_before_its_group(&self) -> bool {
+        self.grouped && self.position == 0 && self.due_ms.is_some()
+    }
 }
 
 /// The key of the message at a place.

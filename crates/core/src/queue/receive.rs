@@ -61,7 +61,7 @@ pub struct Receive {
     /// What must hold, or the receive is refused.
     #[prost(message, repeated, tag = "8")]
     pub fences: Vec<Fence>,
-    /// Whether undos and later steps come first, whatever the order of `queues`.
+    /// Before format 13: whether undos and later steps come first, whatever the order of `queues`. Since then they always do.
     #[prost(bool, tag = "9")]
     pub later_steps_first: bool,
     /// Whether the worker has an inbox, from which it answers the checks of restored sagas.
@@ -160,7 +160,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &Receive) -> Result<Answered, Erro
         refuse_dependencies(txn, &queues)?;
     }
     let mut delivered = Delivered::new(command, txn.rules);
-    if command.later_steps_first {
+    if step_order::applies(txn, command, &queues)? {
         let visits = step_order::plan(txn, &queues, command.queues.len())?;
         let taken: Result<Vec<_>, _> = visits.iter().map(|visit| take(txn, command, *visit, &mut delivered)).collect();
         step_order::note(txn, &visits, &taken?)?;
@@ -528,6 +528,7 @@ fn grant(
         is_check: message.saga.is_some_and(|of| of.check),
         needs_record: message::needs_record(txn, message),
         withdrawn: false,
+        progress_at_ms: 0,
         signalled: false,
         grace_ms: 0,
         abandoned: false,

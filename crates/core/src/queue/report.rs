@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::fault::Fault;
+use crate::feature::Feature;
 use crate::ids::{Place, QueueId};
 use crate::keys::{Builder, Key, Tag};
 use crate::limits;
@@ -72,7 +73,10 @@ pub(crate) fn read(txn: &Txn<'_>, place: Place, has_report: bool) -> Result<Repo
 pub(crate) fn keep(txn: &mut Txn<'_>, leased: &mut LeasedMessage, report: &Report) -> Result<(), Fault> {
     let place = leased.place;
     let mut record = read(txn, place, leased.lease.has_report)?;
-    if !report.progress.is_empty() {
+    if !report.progress.is_empty() && report.progress != record.progress {
+        if txn.header.has(Feature::ProgressTimes) {
+            leased.lease.progress_at_ms = txn.header.cluster_ms;
+        }
         record.progress = report.progress.clone();
     }
     if !report.stack_trace.is_empty() {

@@ -10,7 +10,7 @@ use crate::queue::cancel::Target;
 use crate::queue::enqueue::Enqueued;
 use crate::queue::message::{self, MessageRecord, StateRecord, StoredMessage};
 use crate::queue::transition::{Cause, apply_transition};
-use crate::queue::{cancel, enqueue, group, index, retry};
+use crate::queue::{cancel, enqueue, group, group_due, index, retry};
 use crate::rejection::{Rejection, RejectionRecord, invalid};
 use crate::state::Txn;
 use crate::time::timer::Timer;
@@ -87,6 +87,10 @@ pub(crate) fn make_ready(txn: &mut Txn<'_>, found: &StoredMessage) -> Result<(),
             if let Some(due) = state.due_ms {
                 index::drop_timer(txn, Timer::MessageDue { due, place: found.place });
             }
+            if state.is_before_its_group() {
+                state.due_ms.into_iter().for_each(|due| group_due::remove(txn, found.place, &found.message.group, due));
+                group_due::join_overdue(txn, found.place.queue, &found.message.group)?;
+            }
             retry::make_delayed_ready(txn, found.place, state)
         }
     }
@@ -104,6 +108,10 @@ pub(crate) fn delay(txn: &mut Txn<'_>, found: StoredMessage, due: u64) -> Result
         MessageState::Delayed => {
             if let Some(before) = state.due_ms {
                 index::drop_timer(txn, Timer::MessageDue { due: before, place: found.place });
+                if state.is_before_its_group() {
+                    group_due::remove(txn, found.place, &found.message.group, before);
+                    group_due::add(txn, found.place, &found.message.group, due);
+                }
             }
             index::put_state(txn, found.place, &StateRecord { due_ms: Some(due), ..state });
             index::set_timer(txn, Timer::MessageDue { due, place: found.place });

@@ -4,12 +4,14 @@
 use bytes::Bytes;
 
 use crate::fault::Fault;
+use crate::feature::Feature;
 use crate::ids::{Place, PlaceRecord, QueueId};
 use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::queue::lease::LeasedMessage;
+use crate::queue::message::MessageRecord;
 use crate::queue::settle::Ack;
-use crate::queue::{index, message, settle};
+use crate::queue::{dedup, index, message, settle};
 use crate::refs::QueueRef;
 use crate::state::Txn;
 use crate::time::timer::Timer;
@@ -41,6 +43,9 @@ pub(crate) struct RetainedOutcomeRecord {
     /// That queue's id: the outcome is gone when the queue is deleted.
     #[prost(uint64, tag = "8")]
     pub queue_id: u64,
+    /// The dedup id that leads to it; empty: none.
+    #[prost(string, tag = "9")]
+    pub dedup_id: String,
 }
 
 /// The key of the outcome of the message with this origin.
@@ -62,7 +67,13 @@ pub(crate) fn keep(txn: &mut Txn<'_>, leased: &LeasedMessage, ack: &Ack) -> Resu
     }
     queue.record.retained = queue.record.retained.saturating_add(1);
     let name = queue.config.name.clone();
-    let id = if lease.moved { settle::message(txn, leased)?.origin_or(*place) } else { PlaceRecord::from(*place) };
+    let message = (lease.moved || lease.needs_record).then(|| settle::message(txn, leased)).transpose()?;
+    let MessageRecord { origin, dedup_id, .. } = message.unwrap_or_default();
+    let id = origin.unwrap_or_else(|| PlaceRecord::from(*place));
+    let dedup_id = if txn.header.has(Feature::LastingDedupIds) { dedup_id } else { String::new() };
+    if !dedup_id.is_empty() {
+        dedup::note_outcome(txn, &dedup_id, id, true)?;
+    }
     let origin = message::place(&id, &keys::message(*place))?;
     let finished_at_ms = txn.header.cluster_ms;
     let until_ms = finished_at_ms.saturating_add(retain_ms);
@@ -76,6 +87,7 @@ pub(crate) fn keep(txn: &mut Txn<'_>, leased: &LeasedMessage, ack: &Ack) -> Resu
         worker: lease.worker.clone(),
         queue: name,
         queue_id: place.queue.0,
+        dedup_id,
     };
     txn.put(keys::retained_outcome(origin.queue, origin.sequence), &record);
     let acked_in = place.queue.0.to_be_bytes().to_vec();
@@ -87,6 +99,10 @@ pub(crate) fn keep(txn: &mut Txn<'_>, leased: &LeasedMessage, ack: &Ack) -> Resu
 pub(crate) fn fire(txn: &mut Txn<'_>, origin: Place, acked_in: &[u8]) -> Result<(), Fault> {
     let key = keys::retained_outcome(origin.queue, origin.sequence);
     let queue = keys::last_number(acked_in)?;
+    let outcome: Option<RetainedOutcomeRecord> = txn.record("an outcome", &key)?;
+    if let Some(outcome) = outcome.filter(|outcome| !outcome.dedup_id.is_empty()) {
+        dedup::note_outcome(txn, &outcome.dedup_id, outcome.id, false)?;
+    }
     txn.overlay.delete(key);
     if txn.queue(QueueId(queue))?.is_some() {
         let record = &mut txn.queue_mut(QueueId(queue))?.record;

@@ -3,6 +3,7 @@
 use crate::empty::Empty;
 use crate::failure::Failure;
 use crate::fault::Fault;
+use crate::feature::Feature;
 use crate::first_release::rules::{self as first_release, Rules};
 use crate::ids::{Place, QueueId};
 use crate::keys::{self, Builder, Key, Tag};
@@ -151,7 +152,8 @@ pub(crate) fn count(txn: &mut Txn<'_>, leased: &LeasedMessage, failed: &FailedAt
         state.expiries = 0;
     }
     // A tumbling window: the first failure opens it, and after its end the count begins again.
-    if state.failures == 0 || now.saturating_sub(state.window_ms) >= queue.config.failure_window_ms() {
+    let window_ms = queue.config.settings.failure_window_ms();
+    if state.failures == 0 || (window_ms != 0 && now.saturating_sub(state.window_ms) >= window_ms) {
         state.failures = 0;
         state.window_ms = now;
     }
@@ -273,11 +275,14 @@ pub(crate) fn back_off_at_cap(
 pub(crate) fn delay(
     txn: &mut Txn<'_>,
     leased: &LeasedMessage,
-    state: StateRecord,
+    mut state: StateRecord,
     delay_ms: u64,
 ) -> Result<SettleOutcome, Fault> {
     if delay_ms == 0 {
         return settle::make_ready(txn, leased, state);
+    }
+    if state.failures > 0 && txn.header.has(Feature::OptionalFailureWindows) {
+        state.window_ms = state.window_ms.saturating_add(delay_ms);
     }
     let LeasedMessage { place, lease } = leased;
     let due = txn.header.cluster_ms.saturating_add(delay_ms);

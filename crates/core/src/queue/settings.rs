@@ -13,6 +13,7 @@ use crate::queue::key;
 use crate::queue::pause_and_close::Pause;
 use crate::refs::{DependencyRef, QueueRef};
 use crate::rejection::{Rejection, invalid};
+use crate::state::Txn;
 
 // The settings are checked in this order. The text of a rejection is stored, so a new setting goes to the end.
 settings! {
@@ -35,9 +36,9 @@ settings! {
         #[prost(uint32, optional, tag = "4")]
         #[setting(default = limits::ATTEMPTS_DEFAULT, check = within("max_attempts", 0, limits::ATTEMPTS_MAX))]
         pub max_attempts: Option<u32>,
-        /// The window in which failures are counted, in milliseconds, 1 s to 366 days.
+        /// The window in which failures are counted, in milliseconds, 1 s to 366 days; 0: all are counted.
         #[prost(uint64, optional, tag = "5")]
-        #[setting(default = limits::FAILURE_WINDOW_DEFAULT_MS, check = within("failure_window_ms", 1_000, limits::FAILURE_WINDOW_MAX_MS))]
+        #[setting(default = 0, check = within("failure_window_ms", 1_000, limits::FAILURE_WINDOW_MAX_MS))]
         pub failure_window_ms: Option<u64>,
         /// The backoff's base in milliseconds, 1 to 1 day.
         #[prost(uint64, optional, tag = "6")]
@@ -78,7 +79,7 @@ settings! {
         pub dedup_window_ms: Option<u64>,
         /// What happens to a group when its head is dead-lettered.
         #[prost(enumeration = "OnGroupFailure", optional, tag = "11")]
-        #[setting(default = OnGroupFailure::Continue.into(), check = choice::<OnGroupFailure>("on_group_failure"))]
+        #[setting(default = OnGroupFailure::Block.into(), check = choice::<OnGroupFailure>("on_group_failure"))]
         pub on_group_failure: Option<i32>,
         /// What happens to expired messages.
         #[prost(enumeration = "OnExpired", optional, tag = "19")]
@@ -243,9 +244,23 @@ pub(crate) fn check_range(field: &str, value: Option<u64>, low: u64, high: u64) 
     }
 }
 
-/// Checks complete settings for the queue `name`.
-pub(crate) fn check(name: &QueueRef, settings: &QueueSettings) -> Result<(), Rejection> {
-    settings.check_each()?;
+/// The settings of a new queue for which nobody has chosen any, in the format of the state.
+pub(crate) fn built_in(txn: &Txn<'_>) -> QueueSettings {
+    let mut settings = txn.rules.queue_defaults();
+    if !txn.header.has(Feature::OptionalFailureWindows) {
+        settings.failure_window_ms = Some(limits::FAILURE_WINDOW_BEFORE_FORMAT_13_MS);
+    }
+    if !txn.header.has(Feature::BlockByDefault) {
+        settings.set_on_group_failure(OnGroupFailure::Continue);
+    }
+    settings
+}
+
+/// Checks complete settings for the queue `name`, in a state with this format of entries.
+pub(crate) fn check(format: u32, name: &QueueRef, settings: &QueueSettings) -> Result<(), Rejection> {
+    let is_checked = |window_ms: &u64| *window_ms != 0 || !Feature::OptionalFailureWindows.is_in(format);
+    QueueSettings { failure_window_ms: settings.failure_window_ms.filter(is_checked), ..settings.clone() }
+        .check_each()?;
     key::settings::check(settings)?;
     let named = settings.dead_letter_queue.as_deref().unwrap_or_default();
     if named == name.name {
@@ -268,8 +283,8 @@ pub(crate) fn check(name: &QueueRef, settings: &QueueSettings) -> Result<(), Rej
 
 /// Checks complete settings for an existing queue. If its name is too long for the suffix, the settings must name a
 /// dead-letter queue.
-pub(crate) fn check_change(name: &QueueRef, settings: &QueueSettings) -> Result<(), Rejection> {
-    match check(name, settings) {
+pub(crate) fn check_change(format: u32, name: &QueueRef, settings: &QueueSettings) -> Result<(), Rejection> {
+    match check(format, name, settings) {
         Err(Rejection::Invalid(wrong)) if wrong.field == "queue" => {
             let reason = format!(
                 "expected a name, since this queue's own has {} bytes and leaves no room for {DEAD_LETTER_SUFFIX:?}, but got \
@@ -385,11 +400,6 @@ impl ConfigRecord {
         self.settings.dedup_window_ms.unwrap_or(limits::DEDUP_WINDOW_DEFAULT_MS)
     }
 
-    /// The window in which failures are counted, in milliseconds.
-    pub(crate) fn failure_window_ms(&self) -> u64 {
-        self.settings.failure_window_ms.unwrap_or(limits::FAILURE_WINDOW_DEFAULT_MS)
-    }
-
     /// The longest backoff, in milliseconds.
     pub(crate) fn backoff_cap_ms(&self) -> u64 {
         self.settings.backoff_cap_ms.unwrap_or(limits::BACKOFF_CAP_DEFAULT_MS)
@@ -400,10 +410,19 @@ impl ConfigRecord {
 mod tests {
     use super::*;
 
+    const NEWEST: u32 = *crate::feature::ENTRY_FORMATS.end();
+
+    #[test]
+    fn a_queue_can_do_without_a_failure_window_from_format_13() {
+        let name = QueueRef { namespace: "default".into(), name: "orders".into() };
+        let settings = QueueSettings { failure_window_ms: Some(0), ..defaults() };
+        assert_eq!([12, 13].map(|format| check(format, &name, &settings).is_ok()), [false, true]);
+    }
+
     #[test]
     fn every_setting_has_its_limits() {
         let name = |n: &str| QueueRef { namespace: "default".into(), name: n.into() };
-        let with = |changes: QueueSettings| check(&name("orders"), &merge(&defaults(), &changes));
+        let with = |changes: QueueSettings| check(NEWEST, &name("orders"), &merge(&defaults(), &changes));
         assert_eq!(with(QueueSettings::default()), Ok(()));
         for (field, changes) in [
             ("lease_ms", QueueSettings { lease_ms: Some(999), ..Default::default() }),
@@ -418,13 +437,15 @@ mod tests {
             let Err(Rejection::Invalid(invalid)) = with(changes) else { panic!("{field} was let through") };
             assert_eq!(invalid.field, field);
         }
-        assert_eq!(check(&name(&"x".repeat(196)), &defaults()), Ok(()));
-        let Err(Rejection::Invalid(long)) = check(&name(&"x".repeat(197)), &defaults()) else { panic!("197 bytes") };
+        assert_eq!(check(NEWEST, &name(&"x".repeat(196)), &defaults()), Ok(()));
+        let Err(Rejection::Invalid(long)) = check(NEWEST, &name(&"x".repeat(197)), &defaults()) else {
+            panic!("197 bytes")
+        };
         assert_eq!(long.field, "queue");
         assert!(long.reason.contains("at most 196 bytes") && long.reason.contains("has 197"), "{}", long.reason);
         let named = merge(&defaults(), &QueueSettings { dead_letter_queue: Some("dead".into()), ..Default::default() });
-        assert_eq!(check(&name(&"x".repeat(200)), &named), Ok(()));
-        let Err(Rejection::Invalid(cleared)) = check_change(&name(&"x".repeat(200)), &defaults()) else {
+        assert_eq!(check(NEWEST, &name(&"x".repeat(200)), &named), Ok(()));
+        let Err(Rejection::Invalid(cleared)) = check_change(NEWEST, &name(&"x".repeat(200)), &defaults()) else {
             panic!("a queue without a dead-letter queue");
         };
         assert_eq!(cleared.field, "dead_letter_queue");
@@ -437,7 +458,7 @@ mod tests {
         let mistakes: [(&str, Mistake); 23] = [
             ("lease_ms", |it| it.lease_ms = Some(0)),
             ("max_attempts", |it| it.max_attempts = Some(u32::MAX)),
-            ("failure_window_ms", |it| it.failure_window_ms = Some(0)),
+            ("failure_window_ms", |it| it.failure_window_ms = Some(1)),
             ("backoff_base_ms", |it| it.backoff_base_ms = Some(0)),
             ("backoff_cap_ms", |it| it.backoff_cap_ms = Some(u64::MAX)),
             ("max_wait_ms", |it| it.max_wait_ms = Some(u64::MAX)),
@@ -462,7 +483,9 @@ mod tests {
         let (name, mut settings) = (QueueRef { namespace: "default".into(), name: "orders".into() }, defaults());
         for (field, mistake) in mistakes.into_iter().rev() {
             mistake(&mut settings);
-            let Err(Rejection::Invalid(invalid)) = check(&name, &settings) else { panic!("{field} was let through") };
+            let Err(Rejection::Invalid(invalid)) = check(NEWEST, &name, &settings) else {
+                panic!("{field} was let through")
+            };
             assert_eq!(invalid.field, field);
         }
     }

@@ -1,4 +1,5 @@
-//! The order of a receive with `later_steps_first`: undos, then the steps with the most steps before them.
+//! The order of a receive from the queues of sagas: undos, then the steps with the most steps before them. Other queues rank with first
+//! steps, and keep the order in which the receive names them.
 //!
 //! A queue has the rank of the earliest step that was sent to it since it was empty. Later steps go to its returned lane, and share the
 //! rank of the latest one. So a queue with only one step keeps its messages in the fresh lane, where they cost least.
@@ -13,7 +14,7 @@ use crate::planted::{Bug, is_planted};
 use crate::queue::counters::QueueRecord;
 use crate::queue::lanes::{LaneChoice, LaneKind};
 use crate::queue::message::MessageRecord;
-use crate::queue::receive;
+use crate::queue::receive::{self, Receive};
 use crate::state::Txn;
 
 /// The rank of an undo. That of a step is the number of steps before it.
@@ -87,15 +88,37 @@ impl Visit {
     }
 }
 
+/// Whether a receive from these queues has this order.
+pub(crate) fn applies(txn: &mut Txn<'_>, command: &Receive, queues: &[QueueId]) -> Result<bool, Fault> {
+    if !txn.header.has(Feature::AlwaysLaterStepsFirst) {
+        return Ok(command.later_steps_first);
+    }
+    for &queue in queues {
+        if txn.existing_queue(queue)?.record.has_ranks() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// The visits to `queues`, in order. The receive names `named` queues, with those that do not exist.
 pub(crate) fn plan(txn: &mut Txn<'_>, queues: &[QueueId], named: usize) -> Result<Vec<Visit>, Fault> {
     let patience = limits::OVERTAKEN_PER_QUEUE.saturating_mul(u64::try_from(named).unwrap_or(u64::MAX));
     let (mut starving, mut ranked) = (Vec::new(), Vec::new());
+    let mut first_plain = None;
     for &queue in queues {
         if !receive::serves(txn, queue)? {
             continue;
         }
         let order = txn.existing_queue(queue)?.record.step_order.unwrap_or_default();
+        if order.lowest_rank.is_none() && txn.header.has(Feature::AlwaysLaterStepsFirst) {
+            if let Some(overtaken) = first_plain {
+                // The sort is stable, so it stays behind that queue.
+                ranked.push((Reverse((0, overtaken)), Visit::whole(queue)));
+                continue;
+            }
+            first_plain = Some(order.overtaken);
+        }
         let mut add = |rank: u32, overtaken: u64, lanes, lanes_if_starving| {
             ranked.push((Reverse((rank, overtaken)), Visit { lanes, ..Visit::whole(queue) }));
             if overtaken >= patience {

@@ -10,7 +10,7 @@ use crate::keys::{self, Builder, Key, Tag};
 use crate::limits;
 use crate::queue::key::turns::turn_key;
 use crate::queue::message::{MessageRecord, StateRecord};
-use crate::queue::{finish, index, key, lanes, lease, message};
+use crate::queue::{finish, group_due, index, key, lanes, lease, message};
 use crate::records::decode;
 use crate::state::Txn;
 use crate::time::timer::Timer;
@@ -135,6 +135,9 @@ fn delete(
     };
     if let Some(due) = state.and_then(|s| s.due_ms) {
         index::drop_timer(txn, Timer::MessageDue { due, place });
+        if state.is_some_and(|state| state.is_before_its_group()) {
+            group_due::remove(txn, place, &message.group, due);
+        }
     }
     if let Some(state) = state.filter(|state| state.keyed)
         && txn.queue(queue)?.is_some()

@@ -25,7 +25,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &UpdateQueue) -> Result<Answered, 
     let (config, lease_ms) = (txn.queue_mut(id)?.config.clone(), txn.header.lease_ms);
     let changes = command.settings.clone().unwrap_or_default();
     let settings = settings::merge(&config.settings, &changes);
-    settings::check_change(&config.name, &settings)?;
+    settings::check_change(txn.header.entry_format(), &config.name, &settings)?;
     let keeps_keys = txn.existing_queue(id)?.record.keeps_keys();
     key::settings::check_change(txn, &config.name, &config.settings, &settings, keeps_keys)?;
     bind::rebind(txn, id, &config.settings, &settings)?;

@@ -10,6 +10,7 @@ use crate::saga::instance::Instance;
 use crate::saga::start::{create, newest};
 use crate::saga::steps::Steps;
 use crate::saga::timeline::Why;
+use crate::saga::used_ids;
 use crate::state::Txn;
 
 /// Cancels a saga: its steps are undone. It is no error if it is being undone, or has been. `SagaTooLate` from the first
@@ -48,6 +49,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, key: &SagaKey, part: &CancelSaga) -> Result
         Some(saga) => saga,
         // Nothing of it has begun, so it ends at once. A late start finds it cancelled.
         None => {
+            used_ids::check(txn, key)?;
             let plan = newest(txn, &known, key)?;
             create(txn, key, known, plan)?
         }

@@ -57,6 +57,8 @@ pub(crate) fn definition(definition: &SagaDefinition) -> Checked {
     }
     time("deadline", Some(definition.deadline_ms))?;
     time("retention", definition.retention_ms)?;
+    let (shortest, longest) = (limits::SAGA_TIME_MIN_MS, limits::SAGA_ID_RETENTION_MS);
+    settings::check_range("id_retention", definition.id_retention_ms, shortest, longest)?;
     if let Some(cancelled) = &definition.cancelled {
         text("cancelled.status", &cancelled.status)?;
         publish("cancelled.publish", &cancelled.publish)?;

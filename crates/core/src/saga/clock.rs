@@ -13,7 +13,7 @@ use crate::queue::{freeze, index};
 use crate::saga::at::At;
 use crate::saga::instance::{Instance, OpenStep, SagaRecord};
 use crate::saga::timeline::Why;
-use crate::saga::{forget, message};
+use crate::saga::{forget, message, used_ids};
 use crate::state::Txn;
 use crate::time::timer::Timer;
 
@@ -154,11 +154,12 @@ pub(crate) fn set_limit(txn: &mut Txn<'_>, saga: u64, open: &OpenStep) {
     txn.effects.push(Effect::Due(txn.header.cluster_ms.saturating_add(left)));
 }
 
-/// Sets the time at which a saga that has ended is forgotten.
+/// Sets the times at which a saga that has ended is forgotten, and its id is free.
 pub(crate) fn set_retention(txn: &mut Txn<'_>, saga: &mut Instance) {
     let retention = saga.definition.retention_ms.unwrap_or(limits::SAGA_RETENTION_DEFAULT_MS);
     saga.record.forget_ms = txn.header.cluster_ms.saturating_add(retention);
     index::set_timer(txn, Timer::SagaRetention { due: saga.record.forget_ms, saga: saga.number });
+    used_ids::remember(txn, &mut saga.record, saga.definition.id_retention_ms);
 }
 
 /// Deletes the timers of a step that is open no more. One that is due soon fires and finds nothing to do, as with
@@ -247,7 +248,11 @@ pub(crate) fn fire_retention(txn: &mut Txn<'_>, saga: u64, due: u64) -> Result<(
             txn.put(keys::saga(saga), &record);
             Ok(())
         }
-        Some(record) => forget::run(txn, saga, &record),
+        Some(mut record) => {
+            // It may have ended before format 13.
+            used_ids::remember(txn, &mut record, None);
+            forget::run(txn, saga, &record)
+        }
         None => Ok(()),
     }
 }

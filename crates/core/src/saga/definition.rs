@@ -23,8 +23,7 @@ pub struct SagaDefinition {
     /// What happens to a step that needs a person.
     #[prost(message, optional, tag = "5")]
     pub review: Option<SagaReview>,
-    /// How long a finished saga can be looked at, and its id is remembered, in milliseconds, 1 s to 366 days; absent:
-    /// 7 days.
+    /// How long a finished saga can be looked at, in milliseconds, 1 s to 366 days; absent: 7 days.
     #[prost(uint64, optional, tag = "6")]
     pub retention_ms: Option<u64>,
     /// The queue whose messages start, signal and cancel its sagas.
@@ -33,6 +32,9 @@ pub struct SagaDefinition {
     /// Paths in the input, or in the output of an outer step, whose values become search keys.
     #[prost(string, repeated, tag = "8")]
     pub search: Vec<String>,
+    /// For how long after a saga's end its id starts no other one, in milliseconds, 1 s to 400 days; absent: 400 days.
+    #[prost(uint64, optional, tag = "9")]
+    pub id_retention_ms: Option<u64>,
 }
 
 impl SagaDefinition {

@@ -12,7 +12,7 @@ use crate::saga::events::binding;
 use crate::state::Txn;
 
 /// Deletes a definition with all its versions. Refused with `SagasUnfinished` while one of its sagas is not finished. Its
-/// finished sagas, and their ids, are forgotten.
+/// finished sagas are forgotten, but their ids stay used.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct DeleteSaga {
     /// The definition.

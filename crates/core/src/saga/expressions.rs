@@ -93,6 +93,15 @@ pub(crate) fn within_reach(path: &Path, until_ms: u64, now_ms: u64) -> Result<u6
     Err(Undecided::Error(format!("expected {path} to be at most {most} days ahead, but it is {days} days ahead")))
 }
 
+/// Refuses the end of a pause that the deadline would never let a saga reach.
+pub(crate) fn before_deadline(path: &Path, until_ms: u64, deadline_ms: Option<u64>) -> Result<(), Undecided> {
+    let Some(late_ms) = deadline_ms.and_then(|deadline_ms| until_ms.checked_sub(deadline_ms)) else { return Ok(()) };
+    let late = late_ms.div_ceil(1_000);
+    Err(Undecided::Error(format!(
+        "{path} is {late} s after the saga's deadline, which would cancel it; start it with a later deadline"
+    )))
+}
+
 fn check_read(definition: &SagaDefinition, graph: &Graph, reader: u32, read: &Read) -> Result<(), String> {
     let (name, reads_output) = match read {
         Read::Text(Root::Input) => return Ok(()),

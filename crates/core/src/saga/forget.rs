@@ -6,7 +6,7 @@ use crate::saga::instance::SagaRecord;
 use crate::saga::{definitions, list, parts};
 use crate::state::Txn;
 
-/// Deletes all that is stored of a saga. Its id is free again.
+/// Deletes all that is stored of a saga. Only [the hash of its id](crate::saga::used_ids) stays.
 pub(crate) fn run(txn: &mut Txn<'_>, number: u64, record: &SagaRecord) -> Result<(), Fault> {
     let key = &record.key;
     txn.overlay.delete(keys::saga(number));

@@ -161,6 +161,9 @@ pub(crate) struct SagaRecord {
     /// The events that [have overflowed](crate::saga::announce), oldest first. It has a timer while there are any.
     #[prost(message, repeated, tag = "42")]
     pub overflowed_events: Vec<Announcement>,
+    /// Whether its id has been [noted as used](crate::saga::used_ids).
+    #[prost(bool, tag = "43")]
+    pub has_noted_id: bool,
 }
 
 /// A step that is live or stuck.

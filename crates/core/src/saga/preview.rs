@@ -11,7 +11,7 @@ use crate::rejection::{Rejection, invalid};
 use crate::saga::check;
 use crate::saga::definition::{SagaDefinition, StepKind};
 use crate::saga::definitions::Plan;
-use crate::saga::expressions::within_reach;
+use crate::saga::expressions::{before_deadline, within_reach};
 use crate::saga::facts::{Scanned, scan};
 use crate::time::Timestamp;
 
@@ -19,7 +19,8 @@ impl SagaDefinition {
     /// Which steps a start with this input would run, if none of them fails. The rejection is that of the definition, or of the start.
     pub fn preview(&self, input: Bytes, now: Timestamp, times: TimeSyntax) -> Result<Vec<SagaStepPreview>, Rejection> {
         check::definition(self)?;
-        Preview::of(&Plan::of(self.clone())?, input, now, times).steps()
+        let (plan, deadline_ms) = (Plan::of(self.clone())?, Some(now.0.saturating_add(self.deadline_ms)));
+        Preview { deadline_ms, ..Preview::of(&plan, input, now, times) }.steps()
     }
 }
 
@@ -37,6 +38,8 @@ pub(crate) struct Preview<'a> {
     pub scanned: usize,
     /// The steps that will run with a `key` of their own, and its values, where the input alone says so.
     pub keys: BTreeSet<(u32, String)>,
+    /// The deadline, on cluster time, before which its pauses must end; `None`: they need not.
+    pub deadline_ms: Option<u64>,
 }
 
 impl Facts for Preview<'_> {
@@ -62,7 +65,7 @@ impl Facts for Preview<'_> {
 impl<'a> Preview<'a> {
     /// A saga of this plan with this input.
     pub(crate) fn of(plan: &'a Plan, text: Bytes, now: Timestamp, times: TimeSyntax) -> Self {
-        Self { plan, now, times, text, input: None, item: None, scanned: 0, keys: BTreeSet::new() }
+        Self { plan, now, times, text, input: None, item: None, scanned: 0, keys: BTreeSet::new(), deadline_ms: None }
     }
 
     /// All steps, in the order of the text.
@@ -80,6 +83,8 @@ impl<'a> Preview<'a> {
                 }
                 (StepKind::PauseUntil, Some(path)) => {
                     let until = path.time_ms(self.times, self).and_then(|until| within_reach(path, until, self.now.0));
+                    let deadline_ms = self.deadline_ms.filter(|_| !plan.graph.after_pivot().has(number));
+                    let until = until.and_then(|until| before_deadline(path, until, deadline_ms));
                     self.known(number, None, "wait_until", until).map(|_| None)?
                 }
                 (StepKind::Queue | StepKind::Signal | StepKind::Pause | StepKind::Immediate, _) | (_, None) => None,

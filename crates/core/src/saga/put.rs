@@ -3,11 +3,11 @@
 use crate::fault::Error;
 use crate::rejection::invalid;
 use crate::reply::Answered;
-use crate::saga::check;
 use crate::saga::definition::SagaDefinition;
 use crate::saga::definitions::{self, DefinitionRecord, VersionRecord};
 use crate::saga::events::draining;
 use crate::saga::migrate::lost_versions;
+use crate::saga::{check, kept_keys};
 use crate::state::Txn;
 use crate::{keys, limits};
 
@@ -54,6 +54,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, command: &PutSaga) -> Result<Answered, Erro
         }
         None => (add(txn, definition)?, None),
     };
+    kept_keys::check_definition(txn, namespace, definition)?;
     let queue_before = events_before.as_ref().map(|events| events.queue.as_str());
     draining::rebind(txn, namespace, &mut record, queue_before, definition)?;
     lost_versions::note_version(txn, &mut record, definition)?;

@@ -7,6 +7,7 @@ use prost::Message as _;
 
 use crate::condition::TimeSyntax;
 use crate::fault::{Error, Fault, broken};
+use crate::feature::Feature;
 use crate::query::{HaltCause, SagaEventKind, SagaPhase};
 use crate::queue::bounds::{self, IncomingMessage};
 use crate::queue::message::Content;
@@ -21,7 +22,7 @@ use crate::saga::instance::{Instance, SagaRecord};
 use crate::saga::parts::Part;
 use crate::saga::preview::Preview;
 use crate::saga::timeline::Why;
-use crate::saga::{check, clock, forget, input};
+use crate::saga::{check, clock, forget, input, used_ids};
 use crate::state::Txn;
 use crate::time::timer::Timer;
 use crate::{keys, limits};
@@ -29,7 +30,8 @@ use crate::{keys, limits};
 /// Starts a saga.
 ///
 /// If there is a saga with this key, nothing happens: the answer describes it if the input (body and content type) is the
-/// same, or if it was cancelled before it could start; else the rejection is `SagaExists`. Refused with `Full` if one more
+/// same, or if it was cancelled before it could start; else the rejection is `SagaExists`. If that saga is forgotten, it is
+/// `SagaIdUsed` for its `id_retention`. Refused with `Full` if one more
 /// message would pass a bound of the queue of any of its steps; queues of undos do not count. Refused as
 /// invalid if a condition, a list, a time or a key that reads only the input is in error.
 ///
@@ -101,10 +103,16 @@ pub(crate) fn run(
         }
         early_cancel = Some((number, record));
     }
+    used_ids::check(txn, key)?;
     // Only now: a start that is sent again after its deadline must hear that the saga has started.
-    check_deadline(txn.header.cluster_ms, part.deadline_at_ms)?;
+    let now = txn.header.cluster_ms;
+    check_deadline(now, part.deadline_at_ms)?;
     let plan = newest(txn, &known, key)?;
-    let (texts, own_keys) = check_input(txn, &plan, part)?;
+    let deadline_ms = match part.deadline_at_ms {
+        0 => now.saturating_add(plan.definition.deadline_ms),
+        deadline => deadline,
+    };
+    let (texts, own_keys) = check_input(txn, &plan, part, deadline_ms)?;
     if !key.shadow && !replaces_acked {
         check_bounds(txn, &key.namespace, &plan.definition, part, &own_keys)?;
     }
@@ -116,11 +124,7 @@ pub(crate) fn run(
     let (changes, shorter) = (known.changes(txn), known.shorter_lifetime(txn, &plan.definition));
     let mut saga = create(txn, key, known, plan)?;
     saga.texts = texts;
-    let now = txn.header.cluster_ms;
-    saga.record.deadline_ms = match part.deadline_at_ms {
-        0 => now.saturating_add(saga.definition.deadline_ms),
-        deadline => deadline,
-    };
+    saga.record.deadline_ms = deadline_ms;
     clock::set_deadline(txn, &saga);
     if part.is_resent(txn) {
         saga.mark_restored(txn);
@@ -183,12 +187,18 @@ pub(crate) fn check_part(part: &StartSaga) -> Result<(), Rejection> {
 type OwnKeys = BTreeSet<(u32, String)>;
 
 /// Refuses an input on which a step is certain to fail. Returns what was scanned for that, and the keys that it shows.
-fn check_input(txn: &mut Txn<'_>, plan: &Plan, part: &StartSaga) -> Result<(Texts, OwnKeys), Rejection> {
+fn check_input(
+    txn: &mut Txn<'_>,
+    plan: &Plan,
+    part: &StartSaga,
+    deadline_ms: u64,
+) -> Result<(Texts, OwnKeys), Rejection> {
     if plan.expressions.is_empty() {
         return Ok(Default::default());
     }
     let mut preview =
         Preview::of(plan, part.input.clone(), txn.header.now(), TimeSyntax::of_format(txn.header.entry_format()));
+    preview.deadline_ms = txn.header.has(Feature::ReachablePauses).then_some(deadline_ms);
     let steps = preview.steps();
     txn.count_scanned(preview.scanned);
     steps.map(|_| (preview.input.map(Texts::with_input).unwrap_or_default(), preview.keys))
@@ -258,7 +268,7 @@ fn check_bounds(
             let name = key::source::in_queue(txn, id, |_, source| {
                 Ok(value.map_or_else(|| source.key(&part.headers_alone(), ""), |value| key::source::key_of(value)))
             })?;
-            let full = key::exceeded_depth(txn, id, &name)?;
+            let full = key::exceeded_depth(txn, id, &name, incoming.bytes)?;
             full.filter(|full| full.held.saturating_sub(checks) >= full.limit)
                 .map_or(Ok(()), |full| Err(Rejection::Full(full)))?;
         }

@@ -73,6 +73,7 @@ fn owner(view: &dyn View, kind: TimerKind, key: &[u8]) -> Result<TimerOwner, Fau
                 | Timer::KeyReview { queue, .. }
                 | Timer::LaneHeads { queue, .. } => return Ok(TimerOwner::Queue(queue.0)),
                 Timer::EventId { topic, .. } => return Ok(TimerOwner::Topic(topic)),
+                Timer::UsedSagaId { .. } => return Ok(TimerOwner::Sagas(0)),
                 Timer::SagaDeadline { saga, .. }
                 | Timer::SagaWait { saga, .. }
                 | Timer::SagaRetention { saga, .. }

@@ -154,6 +154,7 @@ fn fire_timer(txn: &mut Txn<'_>, key: &[u8], value: &[u8]) -> Result<(), Fault> 
         Timer::SagaDeadline { due, saga } => saga::clock::fire_deadline(txn, saga, due),
         Timer::SagaWait { due, saga, step } => saga::clock::fire_wait(txn, saga, step, due),
         Timer::SagaRetention { due, saga } => saga::clock::fire_retention(txn, saga, due),
+        Timer::UsedSagaId { due, hash } => saga::used_ids::fire(txn, hash, due),
         Timer::SagaEvents { saga, .. } => saga::announce::fire(txn, saga),
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::ids::{Place, QueueId};
 use crate::keys::{Builder, Key, Tag, split};
+use crate::saga::used_ids::IdHash;
 
 /// What is due, and when, on cluster time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,6 +27,8 @@ pub(crate) enum Timer {
     SagaWait { due: u64, saga: u64, step: u32 },
     /// A saga that has ended is forgotten.
     SagaRetention { due: u64, saga: u64 },
+    /// The id of a saga is free again.
+    UsedSagaId { due: u64, hash: IdHash },
     /// A saga publishes more of its overflowed events.
     SagaEvents { due: u64, saga: u64 },
     /// The redrive of a queue goes on.
@@ -53,6 +56,7 @@ const LANE_HEADS: u8 = 17;
 const KEY_REVIEW: u8 = 18;
 const DEDUP_WINDOWS: u8 = 19;
 const SAGA_EVENTS: u8 = 20;
+const USED_SAGA_ID: u8 = 21;
 
 impl Timer {
     /// When it fires, on cluster time.
@@ -69,6 +73,7 @@ impl Timer {
             | Timer::SagaWait { due, .. }
             | Timer::SagaRetention { due, .. }
             | Timer::SagaEvents { due, .. }
+            | Timer::UsedSagaId { due, .. }
             | Timer::KeyDue { due, .. }
             | Timer::LaneHeads { due, .. }
             | Timer::KeyReview { due, .. }
@@ -76,7 +81,7 @@ impl Timer {
         }
     }
 
-    /// The saga that it belongs to; `None`: it belongs to a queue or a topic.
+    /// The saga that it belongs to; `None`: it belongs to a queue or a topic, or outlasts its saga.
     pub(crate) fn saga(&self) -> Option<u64> {
         match self {
             Timer::SagaDeadline { saga, .. }
@@ -90,6 +95,7 @@ impl Timer {
             | Timer::DedupWindows { .. }
             | Timer::RetainedOutcome { .. }
             | Timer::EventId { .. }
+            | Timer::UsedSagaId { .. }
             | Timer::KeyDue { .. }
             | Timer::LaneHeads { .. }
             | Timer::KeyReview { .. }
@@ -112,6 +118,7 @@ impl Timer {
             Timer::SagaWait { saga, step, .. } => return of_saga(SAGA_WAIT, saga, step.into()),
             Timer::SagaRetention { saga, .. } => return of_saga(SAGA_RETENTION, saga, 0),
             Timer::SagaEvents { saga, .. } => return of_saga(SAGA_EVENTS, saga, 0),
+            Timer::UsedSagaId { hash, .. } => return of_saga(USED_SAGA_ID, hash.high, hash.low.into()),
             Timer::MessageDue { place, .. } => (MESSAGE_DUE, place),
             Timer::Resume { queue, .. } => return of_queue(RESUME, queue, 0),
             Timer::Redrive { queue, .. } => return of_queue(REDRIVE, queue, 0),
@@ -163,6 +170,9 @@ impl Timer {
             SAGA_WAIT => Some(Timer::SagaWait { due, saga: queue.0, step: u32::try_from(sequence).ok()? }),
             SAGA_RETENTION => Some(Timer::SagaRetention { due, saga: queue.0 }),
             SAGA_EVENTS => Some(Timer::SagaEvents { due, saga: queue.0 }),
+            USED_SAGA_ID => {
+                Some(Timer::UsedSagaId { due, hash: IdHash { high: queue.0, low: sequence.try_into().ok()? } })
+            }
             _ => None,
         }
     }

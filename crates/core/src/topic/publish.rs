@@ -2,7 +2,7 @@
 
 use crate::fault::{Error, Fault};
 use crate::feature::Feature;
-use crate::ids::QueueId;
+use crate::ids::{Place, QueueId};
 use crate::limits;
 use crate::planted::{Bug, is_planted};
 use crate::queue::bounds::{self, IncomingMessage};
@@ -93,14 +93,20 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Publish, passes_bounds: bool) -> Res
             let delivering = txn.delivering(subscription.queue())?;
             let queue = txn.existing_queue(subscription.queue())?;
             let incoming = IncomingMessage::copy(size, passes_bounds);
-            if let Err(full) = bounds::admit(now, delivering, &queue.config, &queue.record, incoming) {
+            let mut full = bounds::admit(now, delivering, &queue.config, &queue.record, incoming).err();
+            if full.is_none() && !passes_bounds && txn.header.has(Feature::KeyShares) {
+                let id = subscription.queue();
+                let name = key::source::in_queue(txn, id, |_, source| Ok(source.key(event, &part.aggregate_id)))?;
+                full = key::exceeded_depth(txn, id, &name, size)?;
+            }
+            if let Some(full) = full {
                 counters::change(txn, topic.id, |counters| counters.refused = counters.refused.saturating_add(1))?;
                 return Err(Rejection::Full(full).into());
             }
         }
     }
     let copies = u32::try_from(receivers.len()).unwrap_or(u32::MAX);
-    let mut shed = 0u64;
+    let (mut shed, mut places) = (0u64, Vec::new());
     if is_planted(Bug::CopyLost) && receivers.len() > 1 && txn.at.index.is_multiple_of(8) {
         receivers.pop();
     }
@@ -117,7 +123,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Publish, passes_bounds: bool) -> Res
         for subscription in receivers {
             let queue = subscription.queue();
             shed = shed.saturating_add(room::make(txn, queue, size, subscription.on_full())?);
-            copy(txn, queue, &part.aggregate_id, size, shared)?;
+            places.push(copy(txn, queue, &part.aggregate_id, size, shared)?.into());
         }
     }
     let noted_ms = if txn.header.has(Feature::TopicGaps) { txn.header.cluster_ms } else { 0 };
@@ -131,7 +137,7 @@ pub(crate) fn run(txn: &mut Txn<'_>, part: &Publish, passes_bounds: bool) -> Res
         counters.shed = counters.shed.saturating_add(shed);
     })?;
     if !part.event_id.is_empty() {
-        event_id::remember(txn, &topic, &part.event_id, copies)?;
+        event_id::remember(txn, &topic, &part.event_id, copies, places)?;
     }
     Ok(Published { copies, duplicate: false })
 }
@@ -152,7 +158,7 @@ pub(super) fn copy(
     group: &str,
     size: u64,
     shared: SharedContent,
-) -> Result<(), Fault> {
+) -> Result<Place, Fault> {
     let now = txn.header.cluster_ms;
     let ttl_ms = txn.existing_queue(queue)?.config.settings.ttl_ms();
     let expires_at_ms = if ttl_ms > 0 { now.saturating_add(ttl_ms) } else { 0 };
@@ -169,5 +175,5 @@ pub(super) fn copy(
     if expires_at_ms != 0 {
         index::set_timer(txn, Timer::MessageTtl { due: expires_at_ms, place });
     }
-    Ok(())
+    Ok(place)
 }

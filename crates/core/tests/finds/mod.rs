@@ -108,7 +108,10 @@ fn remembered(model: &Model, namespace: &str, text: &str) -> Vec<FinishedMessage
     let mut found: Vec<FinishedMessage> =
         acked.iter().filter(|message| message.id.to_string() == text).cloned().collect();
     for queue in queues {
-        let Some(known) = queue.remembers(text, now) else { continue };
+        let is_kept = |known: &&_| acked.iter().any(|message| message.id == queue.birth(known));
+        let with_outcome =
+            queue.dedup.iter().filter(|known| known.dedup_id == text && known.kept_until > now).find(is_kept);
+        let Some(known) = queue.remembers(text, now).or(with_outcome) else { continue };
         let id = queue.birth(known);
         if model.get(id).is_some() {
             continue;

@@ -182,10 +182,12 @@ impl Machine {
                 let Answer::Message(Some(info)) = self.ask(&Query::Get(message.id))? else {
                     return Err(format!("expected the message {}, but there is none", message.id));
                 };
-                message.state = match info.due {
-                    Some(Timestamp(due)) if (low..=high).contains(&due) => State::Delayed(Due::At(due)),
+                let due = match info.due {
+                    Some(Timestamp(due)) if (low..=high).contains(&due) => due,
                     due => return Err(format!("expected {} due at {low} to {high}, but it is at {due:?}", message.id)),
                 };
+                message.state = State::Delayed(Due::At(due));
+                message.back_off(due - model.clock.cluster);
             }
         }
         self.model = model;
@@ -432,7 +434,11 @@ impl Machine {
         for known in &queue.dedup {
             let (name, dedup_id) = (queue.name.clone(), known.dedup_id.clone());
             let id = queue.birth(known);
-            let is_over = known.ended.is_some() && known.until <= now;
+            let is_over = known.is_free(now);
+            let outcome = self.ask(&Query::OutcomeByDedupId { queue: name.clone(), dedup_id: dedup_id.clone() })?;
+            if known.kept_until > now {
+                equal("outcome by dedup id", &self.ask(&Query::Outcome(id))?, &outcome)?;
+            }
             let first = self.ask(&Query::FirstMessage { queue: name.clone(), dedup_id: dedup_id.clone() })?;
             if !(is_over && first == Answer::FirstMessage(None)) {
                 let expected = FirstMessage { id, state: model.first(id, known.ended) };

@@ -1,4 +1,4 @@
-//! Receives with `later_steps_first`.
+//! Undos and later steps come first.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -32,7 +32,7 @@ fn flood(shop: &mut Shop, queues: &str, count: usize) {
 
 fn receive(shop: &mut Shop, queues: &str, max: usize) -> Vec<Delivery> {
     let queues = BTreeSet::from_iter(queues.chars()).iter().map(|name| queue(&name.to_string())).collect();
-    shop.receives(Receive { queues, max: max as u32, later_steps_first: true, ..Receive::default() })
+    shop.receives(Receive { queues, max: max as u32, ..Receive::default() })
 }
 
 /// The saga's id and the step.
@@ -205,4 +205,20 @@ fn new_orders_do_not_starve_behind_later_steps() {
         let first_steps = (0..70).filter(|_| step_of(&receive(&mut shop, queues, 1)[0]).1 == "s0");
         assert_eq!(first_steps.collect::<Vec<_>>(), expected);
     }
+}
+
+#[test]
+fn plain_queues_keep_their_order_behind_later_steps() {
+    let mut shop = Shop::empty();
+    flood(&mut shop, "ab", 1);
+    shop.works("a");
+    for name in ["y", "x"] {
+        shop.creates(name, QueueSettings::default());
+        shop.sends_to(name, vec![sold_by("acme"); 200]);
+    }
+    let queues = Vec::from(["y", "x", "a", "b"].map(queue));
+    let mut next =
+        || shop.receives(Receive { queues: queues.clone(), max: 1, ..Receive::default() }).remove(0).queue.name;
+    let order: String = (0..401).map(|_| next()).collect();
+    assert_eq!(order, format!("b{}{}", "y".repeat(200), "x".repeat(200)));
 }

@@ -193,7 +193,7 @@ impl History {
 
     fn receive(&mut self, named: &[usize], max: usize) {
         let queues = named.iter().map(|index| queue(QUEUES[*index])).collect();
-        let receive = Receive { queues, max: max as u32, later_steps_first: true, ..Receive::default() };
+        let receive = Receive { queues, max: max as u32, ..Receive::default() };
         let Answered::Received(received) = self.real.does(Command::Receive(receive)) else { panic!("expected leases") };
         let Answer::Deliveries(found) = self.real.ask(&Query::Deliver(received)) else { panic!("expected deliveries") };
         let at = format!("seed {}, entry {}", self.seed, self.real.index);

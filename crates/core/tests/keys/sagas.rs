@@ -378,3 +378,34 @@ fn a_queue_that_feeds_a_saga_gets_no_keys() {
     is_invalid(shop.tries(rule(EVENTS, "acme", paused(true))), "queue", "no key_by");
     assert_eq!(shop.takes().acked, 1);
 }
+
+#[test]
+fn a_definition_whose_key_would_be_lost_is_refused() {
+    for key_by in ["tag:seller", "group"] {
+        let mut shop = Shop::empty();
+        shop.creates("label", QueueSettings { key_by: Some(key_by.into()), ..by_seller() });
+        is_invalid(shop.puts(definition(vec![sends("label", "")])), "steps[0].key", "give the step a `key`");
+        let undone_there = SagaStep { undo: "label".into(), ..sends("pay", "") };
+        is_invalid(shop.puts(definition(vec![undone_there])), "steps[0].key", "give the step a `key`");
+        shop.puts(definition(vec![sends("label", "input.seller")])).expect("a definition");
+    }
+}
+
+#[test]
+fn so_is_a_key_by_that_would_lose_the_key_of_a_stored_definition() {
+    let by_tag = || QueueSettings { key_by: Some("tag:seller".into()), ..QueueSettings::default() };
+    let mut shop = shop(vec![sends("label", ""), sends("pay", "")]);
+    let create = |name| Command::CreateQueue(CreateQueue { queue: Some(queue(name)), settings: Some(by_tag()) });
+    let inherited =
+        Command::SetNamespace(SetNamespace { namespace: "shop".into(), defaults: Some(by_tag()), auto_create: None });
+    for change in [update("label", by_tag()), create("pay.undo"), inherited] {
+        is_invalid(shop.tries(change), "key_by", "without a `key`");
+    }
+    shop.does(create("other"));
+    assert_eq!(start(&mut shop, "o-1", "{}"), Ok(()));
+    shop.puts(definition(vec![sends("label", "input.seller")])).expect("a definition");
+    is_invalid(shop.tries(update("label", by_tag())), "key_by", "in version 1");
+    shop.works("label");
+    shop.works("pay");
+    shop.does(update("label", by_tag()));
+}

@@ -162,7 +162,7 @@ impl Model {
     /// What queues of a namespace get that are made now.
     pub(super) fn defaults_of(&self, namespace: &str) -> QueueSettings {
         let own = self.namespaces.iter().find(|known| known.name == namespace);
-        merged(&defaults(), &own.map(|own| own.defaults.clone()).unwrap_or_default())
+        merged(&defaults(self.is_safe_by_default), &own.map(|own| own.defaults.clone()).unwrap_or_default())
     }
 
     pub(super) fn set_namespace(&mut self, set: &SetNamespace) -> Answer {
@@ -172,7 +172,7 @@ impl Model {
         let known = self.namespaces.iter().find(|known| known.name == set.namespace).cloned();
         let (before, makes) = known.map_or((QueueSettings::default(), true), |own| (own.defaults, own.auto_create));
         let own = set.defaults.clone().unwrap_or(before);
-        limits_are_kept(&merged(&defaults(), &own))?;
+        limits_are_kept(&merged(&defaults(self.is_safe_by_default), &own))?;
         if !own.dependency_names().is_empty() {
             return Err(invalid("dependencies"));
         }
@@ -220,7 +220,9 @@ fn limits_are_kept(settings: &QueueSettings) -> Result<(), Rejection> {
     };
     within("lease_ms", settings.lease_ms, limits::LEASES)?;
     limits::check_retry(settings.max_attempts, None, None).map_err(invalid)?;
-    within("failure_window_ms", settings.failure_window_ms, limits::FAILURE_WINDOWS)?;
+    if settings.failure_window_ms != Some(0) {
+        within("failure_window_ms", settings.failure_window_ms, limits::FAILURE_WINDOWS)?;
+    }
     limits::check_retry(None, settings.backoff_base_ms, None).map_err(invalid)?;
     within("max_wait_ms", settings.max_wait_ms, 0..=DELAY)?;
     within("expected_rate_milli", settings.expected_rate_milli, 0..=1_000_000_000)?;

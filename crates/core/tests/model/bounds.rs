@@ -28,6 +28,11 @@ impl Queue {
         self.with_bounds(|bounds, held| bounds.by_size(held, size, None).is_some())
     }
 
+    /// The most messages of a key without a `max_depth`.
+    pub(crate) fn share(&self, bytes: u64) -> Option<u64> {
+        self.with_bounds(|bounds, held| bounds.share(held, bytes))
+    }
+
     fn with_bounds<T>(&self, look: impl FnOnce(&Bounds<'_>, &Usage) -> T) -> T {
         let rules = self.settings.shed.iter().flat_map(|shed| &shed.rules);
         let shed: Vec<(u32, u32)> = rules.map(|rule| (rule.above_percent, rule.below_priority)).collect();

@@ -112,7 +112,16 @@ impl Model {
             }
             State::Ready(_) => {}
             State::Delayed(_) if at > now => self.delay(index, sequence, Due::At(at)),
-            State::Delayed(_) => self.ready(index, sequence),
+            State::Delayed(_) => {
+                message.was_delayed_in_13 = false;
+                let group = if message.line == 0 && message.dead_letter.is_none() {
+                    message.group.clone()
+                } else {
+                    String::new()
+                };
+                self.join_overdue(index, &group);
+                self.ready(index, sequence);
+            }
             State::Leased(_) => {}
         }
         Ok((enqueued, namespace))

@@ -87,7 +87,7 @@ impl Model {
         let is_delayed = available_at > now;
         let newcomer = Newcomer { bytes: message.size(), priority: priority as u8, delayed: is_delayed };
         message.group = enqueue.group.clone();
-        match queue.bound_passed(&newcomer, now).or_else(|| queue.key_bound_passed(&message)) {
+        match queue.bound_passed(&newcomer, now).or_else(|| queue.key_bound_passed(&message, self.is_safe_by_default)) {
             Some(full) if bounded => return Err(Rejection::Full(full)),
             Some(_) => queue.counters.over_bound += 1,
             None => {}
@@ -121,14 +121,27 @@ impl Model {
             queue.dedup.retain(|known| known.dedup_id != dedup_id);
             queue.stale.retain(|stale| *stale != dedup_id);
             let priority = priority as u8;
-            queue.dedup.push(Remembered { dedup_id, space, priority, sequence, until, ended: None });
+            queue.dedup.push(Remembered {
+                dedup_id,
+                space,
+                priority,
+                sequence,
+                until,
+                ended: None,
+                is_held: false,
+                kept_until: 0,
+            });
         }
         Ok(Enqueued { place: PlaceRecord::from(place(space)), available_at_ms: available_at, ..Enqueued::default() })
     }
 
     /// A message is the last of its queue: delayed, ready, or blocked behind its group.
-    pub(super) fn add(&mut self, index: usize, message: Message) -> Space {
+    pub(super) fn add(&mut self, index: usize, mut message: Message) -> Space {
         let (sequence, is_delayed) = (message.sequence, matches!(message.state, State::Delayed(_)));
+        message.was_delayed_in_13 = self.is_safe_by_default;
+        if !is_delayed {
+            self.join_overdue(index, &message.group);
+        }
         let queue = &mut self.queues[index];
         queue.next_sequence += 1;
         queue.counters.enqueued += 1;

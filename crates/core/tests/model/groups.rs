@@ -34,7 +34,7 @@ impl Model {
     /// The message is no longer here: its dedup id is finished or free, its line goes on, and so does the line that
     /// waited for it.
     pub(super) fn take_out(&mut self, index: usize, sequence: u64, how: End) -> Option<Message> {
-        let now = self.clock.cluster;
+        let (now, is_held) = (self.clock.cluster, self.is_safe_by_default && how == End::Moved);
         let queue = &mut self.queues[index];
         let gone = queue.remove(sequence)?;
         if let Some(name) = &gone.key {
@@ -44,9 +44,11 @@ impl Model {
         let (home, first) = gone.born;
         if let Some(home) = self.queues.iter_mut().find(|queue| queue.number == home) {
             for known in home.dedup.iter_mut().filter(|known| known.sequence == first) {
-                known.ended = Some(how);
+                (known.ended, known.is_held) = (Some(how), is_held);
             }
-            home.dedup.retain(|known| known.sequence != first || !how.frees() && known.until > now);
+            home.dedup.retain(|known| {
+                known.sequence != first || !how.frees() && known.forgotten_at().is_none_or(|at| at > now)
+            });
         }
         let counters = &mut self.queues[index].counters;
         match how {
@@ -108,6 +110,7 @@ impl Model {
         if !matches!(message.state, State::Delayed(_)) {
             message.parked_at = now;
         }
+        message.was_delayed_in_13 = self.is_safe_by_default;
         let was_active = message.is_ready() || message.lease().is_some();
         message.state = State::Delayed(due);
         if was_active {
@@ -130,6 +133,23 @@ impl Model {
         } else if let Some(message) = self.queues[index].message_mut(sequence) {
             message.state = State::Blocked { until: 0 };
         }
+    }
+
+    /// "A delayed message takes its position at its due time": before anything else joins a group, those join it whose time has come.
+    pub(super) fn join_overdue(&mut self, index: usize, group: &str) {
+        let is_outside =
+            |message: &&Message| message.was_delayed_in_13 && message.line == 0 && message.dead_letter.is_none();
+        let members = self.queues[index].messages.iter().filter(|message| !group.is_empty() && message.group == group);
+        let mut overdue = Vec::new();
+        for message in members.filter(is_outside) {
+            if let State::Delayed(Due::At(due)) = message.state
+                && due <= self.clock.cluster
+            {
+                overdue.push((due, message.place(0).space_priority(), message.sequence));
+            }
+        }
+        overdue.sort_unstable();
+        overdue.into_iter().for_each(|(_, _, sequence)| self.ready(index, sequence));
     }
 
     /// Takes its number in the line of its group, if it has none; whether it is at the head, or stands in no line, as what has
@@ -181,7 +201,7 @@ impl Model {
         };
         let target = match self.queue(&name) {
             Some(target) => target,
-            None => self.make_queue(name, super::queue::defaults()),
+            None => self.make_queue(name, super::queue::defaults(self.is_safe_by_default)),
         };
         let queue = &mut self.queues[target];
         let sequence = queue.next_sequence;

@@ -88,7 +88,7 @@ impl Queue {
         let index = model.queue(&self.name).unwrap_or(usize::MAX);
         let mut info = QueueInfo { limits: model.limits(index), ..self.info() };
         let stats = &mut info.stats;
-        let known = self.dedup.iter().filter(|known| !(known.ended.is_some() && known.until <= now)).count() as u64;
+        let known = self.dedup.iter().filter(|known| !known.is_free(now)).count() as u64;
         if (known..=stats.dedup_ids + self.stale.len() as u64).contains(&shown.dedup_ids) {
             stats.dedup_ids = shown.dedup_ids;
         }
@@ -135,6 +135,7 @@ impl Message {
             deadline: LeaseTime(lease.deadline),
             granted_index: lease.granted_index,
             granted_at: Timestamp(lease.granted_at),
+            heard_at: Timestamp(lease.granted_at),
             worker: lease.worker.clone(),
         })
     }

@@ -130,9 +130,13 @@ pub(super) fn check_change(before: &QueueSettings, after: &QueueSettings, keeps_
 
 impl Queue {
     /// The refusal of one more message, if its key is full.
-    pub(super) fn key_bound_passed(&self, message: &Message) -> Option<Full> {
+    pub(super) fn key_bound_passed(&self, message: &Message, has_shares: bool) -> Option<Full> {
         let name = self.key_for(message)?;
-        let (limit, held) = (self.key_limits(&name).max_depth, self.of_key(&name).count() as u64);
+        let (mut limit, held) = (self.key_limits(&name).max_depth, self.of_key(&name).count() as u64);
+        let is_lifted = self.keys.rules.get(&name).is_some_and(|rule| rule.max_depth.is_some());
+        if limit == 0 && has_shares && !is_lifted && !self.settings.key_by().is_empty() {
+            limit = self.share(message.size()).unwrap_or(0);
+        }
         let (queue, bound) = (self.name.clone(), "key_max_depth".into());
         (limit > 0 && held >= limit).then_some(Full {
             queue,

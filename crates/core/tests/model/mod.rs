@@ -83,6 +83,8 @@ pub(crate) struct Model {
     pub(crate) keeps_reports: bool,
     /// Whether workers can hold keys, and an update reviews the held ones.
     pub(crate) holds_keys: bool,
+    /// Whether the rules of format 13 hold: for the defaults of queues, dedup ids, due messages and the shares of keys.
+    pub(crate) is_safe_by_default: bool,
     /// After this cluster time, what is finished while a queue is idle does not count for its rate. `None`: it counts.
     busy_rates_after: Option<u64>,
 }
@@ -172,6 +174,10 @@ impl Model {
             self.keeps_policies |= command.format() >= 9;
             self.holds_keys |= command.format() >= 12;
             self.keeps_reports |= command.format() >= 11;
+            self.is_safe_by_default |= command.format() >= 13;
+            for known in self.queues.iter_mut().flat_map(|queue| &mut queue.dedup) {
+                known.is_held = self.is_safe_by_default && known.ended == Some(groups::End::Moved);
+            }
             if command.format() >= 4 {
                 self.busy_rates_after.get_or_insert(self.clock.cluster);
             }

@@ -99,8 +99,10 @@ pub(crate) struct Message {
     /// Since its last other outcome.
     pub(crate) holds: u32,
     pub(crate) held_since: u64,
-    /// When the first counted failure was.
+    /// When the first counted failure was, plus the backoffs since then.
     pub(crate) window_opened: Option<u64>,
+    /// Whether it was last delayed in format 13: it joins its group in time even without a tick, and a backoff stops its window.
+    pub(crate) was_delayed_in_13: bool,
     /// Expiries since the last other outcome.
     pub(crate) expiries: u32,
     pub(crate) dead_letter: Option<DeadLetter>,
@@ -125,6 +127,22 @@ pub(crate) struct Remembered {
     pub(crate) until: u64,
     /// How its message ended here, if it has; one that is a dead letter may have ended there since.
     pub(crate) ended: Option<End>,
+    /// Whether its dead letter holds it beyond its window.
+    pub(crate) is_held: bool,
+    /// Until when it leads to the outcome of its message; 0: it does not.
+    pub(crate) kept_until: u64,
+}
+
+impl Remembered {
+    /// Whether a new message may have the id.
+    pub(crate) fn is_free(&self, now: u64) -> bool {
+        self.ended.is_some() && !self.is_held && self.until <= now
+    }
+
+    /// When a tick forgets it; `None`: its message is still there.
+    pub(crate) fn forgotten_at(&self) -> Option<u64> {
+        (self.ended.is_some() && !self.is_held).then_some(self.until.max(self.kept_until))
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -171,19 +189,19 @@ pub(crate) struct Queue {
 }
 
 /// A queue's settings where no command sets them.
-pub(crate) fn defaults() -> QueueSettings {
+pub(crate) fn defaults(is_safe: bool) -> QueueSettings {
     QueueSettings {
         max_depth: Some(1_000_000),
         max_bytes: Some(0),
         lease_ms: Some(60_000),
         max_attempts: Some(20),
-        failure_window_ms: Some(24 * 3_600_000),
+        failure_window_ms: Some(if is_safe { 0 } else { 24 * 3_600_000 }),
         backoff_base_ms: Some(1_000),
         backoff_cap_ms: Some(600_000),
         dead_letter_queue: Some(String::new()),
         max_wait_ms: Some(0),
         expected_rate_milli: Some(0),
-        on_group_failure: Some(0),
+        on_group_failure: Some(is_safe.into()),
         shed: Some(Shed { rules: Vec::new() }),
         ttl_ms: Some(0),
         outcome_retention_ms: Some(0),
@@ -306,7 +324,7 @@ impl Queue {
 
     /// A dedup id, if it is remembered: until its window is over and its message is finished.
     pub(crate) fn remembers(&self, dedup_id: &str, now: u64) -> Option<&Remembered> {
-        self.dedup.iter().find(|known| known.dedup_id == dedup_id && !(known.ended.is_some() && known.until <= now))
+        self.dedup.iter().find(|known| known.dedup_id == dedup_id && !known.is_free(now))
     }
 
     /// The name of the queue that takes its dead letters; it may be too long to be one.
@@ -344,6 +362,7 @@ impl Message {
             holds: 0,
             held_since: 0,
             window_opened: None,
+            was_delayed_in_13: false,
             expiries: 0,
             dead_letter: None,
             first_enqueued_at: None,

@@ -209,7 +209,7 @@ impl Model {
         let keep = queue.settings.outcome_retention_ms.unwrap_or(0);
         let name = queue.name.clone();
         let Some(message) = queue.message(sequence) else { return };
-        let group = message.group.clone();
+        let (group, (home, born)) = (message.group.clone(), message.born);
         if keep > 0 {
             let outcome = RetainedOutcome {
                 id: message.id,
@@ -223,6 +223,10 @@ impl Model {
             queue.outcomes.push(outcome);
         }
         queue.drain.finish(now, always);
+        let home = self.queues.iter_mut().filter(|queue| queue.number == home && keep > 0 && self.is_safe_by_default);
+        for known in home.flat_map(|queue| &mut queue.dedup).filter(|known| known.sequence == born) {
+            known.kept_until = now + keep;
+        }
         self.take_out(index, sequence, End::Acked);
         self.promote(index, &group);
     }

@@ -340,6 +340,9 @@ impl Model {
             Some((waits, group, _)) => self.unblock(*waits, group),
             None => {}
         }
+        if line == 0 {
+            self.join_overdue(to, &old.group);
+        }
         let queue = &mut self.queues[to];
         let sequence = queue.next_sequence;
         queue.next_sequence += 1;
@@ -391,6 +394,8 @@ impl Model {
             sequence,
             until,
             ended: None,
+            is_held: false,
+            kept_until: 0,
         });
     }
 

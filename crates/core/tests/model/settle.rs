@@ -208,7 +208,7 @@ impl Model {
             return self.end(index, sequence, Then::Purged);
         }
         let window = settings.failure_window_ms.unwrap_or(0);
-        if message.window_opened.is_none_or(|opened| now - opened >= window) {
+        if message.window_opened.is_none_or(|opened| window > 0 && now.saturating_sub(opened) >= window) {
             message.window_opened = Some(now);
             message.failures = 0;
         }
@@ -265,7 +265,12 @@ impl Model {
             return Then::Expired;
         }
         match then {
-            Then::Delayed(due) => self.delay(index, sequence, due),
+            Then::Delayed(due) => {
+                self.delay(index, sequence, due);
+                if let (Due::At(due), Some(message)) = (due, self.queues[index].message_mut(sequence)) {
+                    message.back_off(due - now);
+                }
+            }
             Then::Ready => self.ready(index, sequence),
             Then::Moved(..) | Then::Purged | Then::Expired | Then::Dropped => {}
         }
@@ -307,6 +312,13 @@ impl Model {
 }
 
 impl Message {
+    /// "Time in backoff does not count" towards the failure window, once the format says so.
+    pub(crate) fn back_off(&mut self, ms: u64) {
+        if self.was_delayed_in_13 {
+            self.window_opened = self.window_opened.map(|opened| opened + ms);
+        }
+    }
+
     /// Adds a failure to the history, which keeps the last ones.
     pub(super) fn remember(&mut self, class: FailureClass, failure: &Failure, now: u64) {
         let lease = self.lease().cloned();

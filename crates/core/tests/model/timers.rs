@@ -6,7 +6,7 @@ use ticketrail_core::reply::{Answered, Ticked};
 use ticketrail_core::MessageId;
 
 use super::Model;
-use super::queue::{Due, Queue, State};
+use super::queue::{Due, Queue, Remembered, State};
 
 /// Timers of one tick, and messages of one tick that follow a dead letter of their group.
 const BOUND: usize = 1_000;
@@ -20,6 +20,8 @@ enum Timer {
     Expiry(Option<u64>, u8, u64, u64),
     Dedup(Option<u64>, String),
     Outcome(Option<u64>, String),
+    /// The index of the topic, and the id.
+    EventId(usize, String),
     Redrive(Option<u64>),
     /// Of a key: queue, as the how manieth it was set, and the key.
     Key(Option<u64>, u64, String),
@@ -34,7 +36,6 @@ impl Model {
         for (_, number, timer) in due {
             self.fire(number, &timer);
         }
-        self.forget_event_ids();
         // How many timers fired and found nothing to do is the machine's own affair.
         match heard {
             Some(Answered::Ticked(ticked)) if ticked.fired as usize >= messages => Ok(*ticked),
@@ -71,8 +72,8 @@ impl Model {
             if let Some(pause) = queue.paused.as_ref().filter(|pause| pause.until_ms != 0) {
                 add(pause.until_ms, Timer::Resume(queue.id));
             }
-            for known in queue.dedup.iter().filter(|known| known.ended.is_some()) {
-                add(known.until, Timer::Dedup(queue.id, known.dedup_id.clone()));
+            for known in &queue.dedup {
+                known.forgotten_at().into_iter().for_each(|at| add(at, Timer::Dedup(queue.id, known.dedup_id.clone())));
             }
             for outcome in &queue.outcomes {
                 add(outcome.kept_until.0, Timer::Outcome(queue.id, outcome.id.to_string()));
@@ -86,6 +87,8 @@ impl Model {
                 }
             }
         }
+        let ids = self.event_id_timers().filter(|(at, ..)| *at <= now);
+        due.extend(ids.map(|(at, topic, id)| (at, Timer::EventId(topic, id.clone()), 0)));
         // Of one millisecond: by kind, then by key.
         due.sort();
         Ok(due.into_iter().map(|(at, timer, number)| (at, number, timer)).collect())
@@ -93,8 +96,12 @@ impl Model {
 
     fn fire(&mut self, number: u64, timer: &Timer) {
         let now = self.clock.cluster;
+        if let Timer::EventId(topic, id) = timer {
+            self.fire_event_id(*topic, id);
+        }
         let Some(index) = self.queues.iter().position(|queue| queue.number == number) else { return };
         match timer {
+            Timer::EventId(..) => {}
             Timer::Message(_, _, sequence) => {
                 let state = self.queues[index].message(*sequence).map(|message| &message.state);
                 if let Some(State::Delayed(Due::At(at))) = state
@@ -107,7 +114,7 @@ impl Model {
             Timer::Expiry(.., sequence) => self.end_expired(index, *sequence),
             // A redrive of this very tick may have brought its message back.
             Timer::Dedup(_, dedup_id) => {
-                self.queues[index].dedup.retain(|known| known.dedup_id != *dedup_id || known.ended.is_none());
+                self.queues[index].dedup.retain(|known| known.dedup_id != *dedup_id || known.forgotten_at().is_none());
             }
             Timer::Key(_, number, name) => {
                 let queue = &mut self.queues[index];
@@ -205,9 +212,7 @@ impl Model {
                     add(at);
                 }
             }
-            for known in queue.dedup.iter().filter(|known| known.ended.is_some()) {
-                add(known.until);
-            }
+            queue.dedup.iter().filter_map(Remembered::forgotten_at).for_each(&mut add);
             for outcome in &queue.outcomes {
                 add(outcome.kept_until.0);
             }

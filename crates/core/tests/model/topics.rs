@@ -22,6 +22,9 @@ struct Remembered {
     id: String,
     until: u64,
     copies: u32,
+    /// Where its copies were born, from format 13.
+    born: Vec<(u64, u64)>,
+    is_over: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -190,11 +193,22 @@ impl Model {
         Ok(Answered::Unsubscribed(Empty {}))
     }
 
-    /// Event ids whose window is over.
-    pub(super) fn forget_event_ids(&mut self) {
-        let now = self.clock.cluster;
-        for topic in &mut self.topics {
-            topic.ids.retain(|known| known.until > now);
+    /// When the timer of each event id fires, with the index of its topic.
+    pub(super) fn event_id_timers(&self) -> impl Iterator<Item = (u64, usize, &String)> {
+        let topics = self.topics.iter().enumerate();
+        topics.flat_map(|(index, topic)| topic.ids.iter().map(move |known| (known.until, index, &known.id)))
+    }
+
+    fn has_copy(&self, known: &Remembered) -> bool {
+        self.queues.iter().flat_map(|queue| &queue.messages).any(|message| known.born.contains(&message.born))
+    }
+
+    /// An event id is forgotten, unless a copy is left. Then it is looked at again in an hour.
+    pub(super) fn fire_event_id(&mut self, index: usize, id: &str) {
+        let Some(at) = self.topics[index].ids.iter().position(|known| known.id == id) else { return };
+        let known = self.topics[index].ids.remove(at);
+        if self.has_copy(&known) {
+            self.topics[index].ids.push(Remembered { until: self.clock.cluster + 3_600_000, is_over: true, ..known });
         }
     }
 
@@ -211,10 +225,13 @@ impl Model {
         }
         let index = self.known_topic(&publish.topic)?;
         let id = publish.event_id.clone();
+        let is_kept = |known: &&Remembered| (!known.is_over && known.until > now) || self.has_copy(known);
+        let known =
+            self.topics[index].ids.iter().find(|known| known.id == id).filter(is_kept).map(|known| known.copies);
         let topic = &mut self.topics[index];
-        if let Some(known) = topic.ids.iter().find(|known| !id.is_empty() && known.id == id && known.until > now) {
+        if let Some(copies) = known {
             topic.stats.duplicates += 1;
-            return Ok(Published { copies: known.copies, duplicate: true });
+            return Ok(Published { copies, duplicate: true });
         }
         let wanting: Vec<SubscriptionInfo> =
             topic.subscriptions.iter().filter(|s| passes(&s.filter, &event)).cloned().collect();
@@ -227,15 +244,22 @@ impl Model {
         let content = Content { event: Some(header), ..event };
         for subscription in wanting.iter().filter(|s| s.on_full == OnFull::Refuse && bounded) {
             let Some(queue) = self.queue(&subscription.queue) else { continue };
-            let size = Message::new(nowhere(), Space::Fresh, 0, content.clone(), now).size();
-            let newcomer = Newcomer { bytes: size, priority: PRIORITY, delayed: false };
-            if let Some(full) = self.queues[queue].bound_passed(&newcomer, now) {
+            let mut copy = Message::new(nowhere(), Space::Fresh, 0, content.clone(), now);
+            copy.group = publish.aggregate_id.clone();
+            let newcomer = Newcomer { bytes: copy.size(), priority: PRIORITY, delayed: false };
+            let queue = &self.queues[queue];
+            let by_key = || queue.key_bound_passed(&copy, true).filter(|_| self.is_safe_by_default);
+            if let Some(full) = queue.bound_passed(&newcomer, now).or_else(by_key) {
                 self.topics[index].stats.refused += 1;
                 return Err(Rejection::Full(full));
             }
         }
+        let mut born = Vec::new();
         for subscription in &wanting {
             let Some(queue) = self.queue(&subscription.queue) else { continue };
+            if self.is_safe_by_default {
+                born.push((self.queues[queue].number, self.queues[queue].next_sequence));
+            }
             let shed = self.copy(queue, content.clone(), &publish.aggregate_id, subscription.on_full);
             self.topics[index].stats.shed += shed;
         }
@@ -245,7 +269,7 @@ impl Model {
         topic.stats.copies += u64::from(copies);
         if !id.is_empty() {
             topic.ids.retain(|known| known.id != id);
-            topic.ids.push(Remembered { id, until: now + topic.window, copies });
+            topic.ids.push(Remembered { id, until: now + topic.window, copies, born, is_over: false });
         }
         Ok(Published { copies, duplicate: false })
     }

@@ -63,7 +63,7 @@ pub(crate) fn taken(acked: u32, held: u32, rejected: u32) -> EventsTaken {
 pub(crate) struct Shop {
     pub(crate) view: MemView,
     pub(crate) at: LogPosition,
-    now: u64,
+    pub(crate) now: u64,
     /// The hints of the last entry.
     pub(crate) effects: Vec<Effect>,
 }

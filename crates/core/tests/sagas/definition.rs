@@ -172,6 +172,7 @@ impl Plan {
                 after_ms: self.review_s.map(|seconds| seconds * 1_000),
             }),
             retention_ms: self.retention_s.map(|seconds| seconds * 1_000),
+            id_retention_ms: None,
             events: None,
             search: Vec::new(),
         };

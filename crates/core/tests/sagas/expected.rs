@@ -24,6 +24,11 @@ impl World {
         }
     }
 
+    /// "A saga's id is refused for its `id_retention` after its end."
+    fn is_used(&self, key: &SagaKey) -> bool {
+        self.used_ids.iter().any(|(used, until)| used == key && self.now.cluster < *until)
+    }
+
     pub(crate) fn change(&mut self, change: &SagaChange, outcome: &SagaOutcome, is_alone: bool) -> Result<(), String> {
         let is_full =
             matches!(outcome, SagaOutcome::Rejected(record) if matches!(record.rejection, Some(Rejection::Full(_))));
@@ -84,6 +89,7 @@ impl World {
                     false => Expected::Refused("SagaExists"),
                 }
             }
+            (SagaVerb::Start(_) | SagaVerb::Cancel(_), None) if self.is_used(&key) => Expected::Refused("SagaIdUsed"),
             (SagaVerb::Start(start), None) if (1..=now.cluster).contains(&start.deadline_at_ms) => {
                 Expected::Refused("Invalid")
             }
@@ -98,6 +104,9 @@ impl World {
                 // Other parts of the commit may have changed the depth.
                 let is_full = if is_alone { is_at_bound && !key.shadow } else { is_full };
                 saga.input = start.input.clone();
+                if start.deadline_at_ms > 0 {
+                    saga.deadline = Some(start.deadline_at_ms);
+                }
                 if saga.has_bad_input(now) {
                     return Ok(Expected::BadInput { is_full });
                 }
@@ -178,9 +187,6 @@ fn start_saga(saga: &mut Saga, start: &StartSaga, now: Now) {
     saga.priority = start.priority.map_or(4, |priority| priority as u8);
     saga.headers = start.headers.clone();
     saga.search_keys = start.search_keys.clone();
-    if start.deadline_at_ms > 0 {
-        saga.deadline = Some(start.deadline_at_ms);
-    }
     if start.headers.contains_key(RESENT_HEADER) && now.gives_up_explicitly {
         saga.mark();
     }

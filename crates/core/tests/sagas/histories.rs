@@ -38,6 +38,7 @@ pub(super) fn definition(steps: Vec<SagaStep>) -> SagaDefinition {
             after_ms: Some(10 * 60_000),
         }),
         retention_ms: None,
+        id_retention_ms: None,
         events: None,
         search: Vec::new(),
     }

@@ -38,6 +38,8 @@ pub(crate) struct Now {
     pub(crate) gives_up_strictly: bool,
     /// It uses a format in which the keys of a list's items share its places, and overdue work keeps its slot.
     pub(crate) limits_running_work: bool,
+    /// It uses one in which ids outlast their sagas, and a pause beyond the deadline is refused.
+    pub(crate) is_safe_by_default: bool,
 }
 
 /// How long a worker may go on when its work is not wanted any more.

@@ -4,6 +4,7 @@ mod conditions;
 mod doubt;
 mod formats;
 mod giving_up;
+mod ids;
 mod items;
 mod judged;
 mod marked;

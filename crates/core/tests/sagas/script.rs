@@ -246,6 +246,7 @@ impl ScriptRunner {
                 after_ms: time(args, "review")?,
             }),
             retention_ms: time(args, "retention")?,
+            id_retention_ms: time(args, "id_retention")?,
             events: None,
             search: Vec::new(),
         })

@@ -45,6 +45,8 @@ pub(crate) struct World {
     pub(crate) view: MemView,
     pub(crate) log: Vec<(LogPosition, Entry)>,
     pub(crate) sagas: Vec<Saga>,
+    /// The keys of forgotten sagas, and until when they are refused.
+    pub(crate) used_ids: Vec<(SagaKey, u64)>,
     /// All versions of each definition.
     pub(crate) definitions: Vec<Vec<SagaDefinition>>,
     pub(crate) now: Now,
@@ -94,6 +96,7 @@ impl World {
             view: MemView::new(),
             log: Vec::new(),
             sagas: Vec::new(),
+            used_ids: Vec::new(),
             definitions: Vec::new(),
             now: Now::default(),
             term: 1,
@@ -227,6 +230,7 @@ impl World {
             gives_up_explicitly,
             gives_up_strictly,
             limits_running_work,
+            is_safe_by_default: self.now.is_safe_by_default || command.format() >= 13,
         };
         let reply = outcome.replies.into_iter().next().ok_or("no reply")?;
         let answered = reply.map(|reply| reply.answered.unwrap_or(Answered::SessionClosed(Default::default())));
@@ -251,7 +255,7 @@ impl World {
         for info in queues {
             let facts = QueueFacts {
                 attempts: info.settings.max_attempts.unwrap_or(limits::ATTEMPTS_DEFAULT),
-                failure_window: info.settings.failure_window_ms.unwrap_or(limits::FAILURE_WINDOW_DEFAULT_MS),
+                failure_window: info.settings.failure_window_ms(),
                 max_depth: info.settings.max_depth.unwrap_or(limits::DEPTH_DEFAULT),
                 depth: info.stats.depth(),
             };
@@ -264,7 +268,7 @@ impl World {
         let queue = saga.message(step).and_then(|message| self.queues.get(&message.queue));
         let own = saga.step(step).retry.and_then(|retry| retry.max_attempts);
         let attempts = own.or(queue.map(|queue| queue.attempts)).unwrap_or(limits::ATTEMPTS_DEFAULT);
-        let failure_window = queue.map_or(limits::FAILURE_WINDOW_DEFAULT_MS, |queue| queue.failure_window);
+        let failure_window = queue.map_or(0, |queue| queue.failure_window);
         Budget { attempts, failure_window }
     }
 
@@ -572,6 +576,10 @@ impl World {
     fn forget(&mut self, sagas: Vec<Saga>) -> Result<(), String> {
         for saga in sagas {
             self.ledger.close(&saga.key)?;
+            if self.now.is_safe_by_default && !saga.never_started {
+                let retention = saga.definition.id_retention_ms.unwrap_or(400 * limits::DAY_MS);
+                self.used_ids.push((saga.key, saga.phase_since + retention));
+            }
         }
         Ok(())
     }

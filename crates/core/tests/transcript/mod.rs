@@ -124,7 +124,7 @@ impl ScriptRunner {
             }
             "peek" => self.peek(args),
             "get" => self.get(need(args, "a message")?),
-            "outcome" => self.outcome(self.message(need(args, "a message")?)?),
+            "outcome" => self.outcome(need(args, "a message")?),
             "namespaces" => self.namespaces(),
             "stats" => self.stats(&queue(need(args, "a queue")?)),
             "topic" => self.topic(need(args, "a topic")?),

@@ -69,6 +69,7 @@ impl ScriptRunner {
                 let seed = args.next_pos().unwrap_or("7").parse()?;
                 Command::InitCluster(InitCluster { secret: vec![seed; 32].into(), restored_ms: 0 })
             }
+            "format" => Command::UseFormat(UseFormat { format: need(args, "a format")?.parse()? }),
             "newest_format" => Command::UseFormat(UseFormat::newest()),
             "record_change" => Command::RecordChange(RecordChange {}),
             "tick" => Command::Tick(Tick {}),

@@ -147,7 +147,7 @@ impl ScriptRunner {
             Some(Answered::RedriveCancelled(redrive)) => {
                 let _ = writeln!(said, "redrive {} cancelled", redrive.number);
             }
-            Some(Answered::FormatUsed(_)) => said.push_str("the state has the newest format\n"),
+            Some(Answered::FormatUsed(_)) => said.push_str("the state has that format\n"),
             Some(Answered::Ticked(ticked)) => {
                 let _ = writeln!(said, "{} fired", ticked.fired);
             }
@@ -329,6 +329,7 @@ impl ScriptRunner {
             Rejection::SagaNotFound(_)
             | Rejection::SagaDefinitionNotFound(_)
             | Rejection::SagaExists(_)
+            | Rejection::SagaIdUsed(_)
             | Rejection::SagaTooLate(_)
             | Rejection::SagaStepLeased(_)
             | Rejection::SagaStepNotWaiting(_)

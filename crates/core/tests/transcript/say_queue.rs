@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use ticketrail_core::command::{OnExhausted, OnExpired, OnGroupFailure, QueueRef, Shed, ShedRule};
-use ticketrail_core::{Answer, MessageId, Query};
+use ticketrail_core::{Answer, Query};
 
 use super::say::{body, short};
 use super::{Said, ScriptRunner};
@@ -90,7 +90,7 @@ impl ScriptRunner {
         };
         let Some(info) = found else { return Ok("no such queue".into()) };
         let settings = info.settings;
-        let usual = usual_settings();
+        let usual = usual_settings(self.machine.model.is_safe_by_default);
         let number = |value: Option<u64>| value.map_or("absent".into(), |value| value.to_string());
         let time = |value: Option<u64>| value.map_or("absent".into(), span);
         let mut said = format!("queue {} since {}\n", info.id.0, at(info.created_at.0));
@@ -182,8 +182,12 @@ impl ScriptRunner {
         Ok(if said.is_empty() { "none".into() } else { said })
     }
 
-    pub(super) fn outcome(&self, id: MessageId) -> Said {
-        let Answer::Outcome(found) = self.machine.ask(&Query::Outcome(id))? else {
+    pub(super) fn outcome(&self, name: &str) -> Said {
+        let query = match name.split_once('/') {
+            Some((name, dedup_id)) => Query::OutcomeByDedupId { queue: super::queue(name), dedup_id: dedup_id.into() },
+            None => Query::Outcome(self.message(name)?),
+        };
+        let Answer::Outcome(found) = self.machine.ask(&query)? else {
             return Err("expected an outcome".into());
         };
         Ok(found.map_or("no outcome".into(), |done| {

@@ -1,6 +1,6 @@
 //! Looks for unfinished sagas that nothing will ever move. There must be none: each is a defect. So this does not depend on the
 //! timers. It names them in the log, counts them for the status, and puts them on the list of those that need a person. It repairs
-//! nothing. On its way, it counts all unfinished sagas by status.
+//! nothing. On its way, it counts all unfinished sagas by status. Each scan also looks for silent leases.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,12 +10,13 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use ticketrail_core::command::{ReviewSagas, SagaName};
 use ticketrail_core::query::{SagaStatuses, StallReason, StalledSaga};
-use ticketrail_core::{Command, Fault, limits};
+use ticketrail_core::{Command, Fault, Timestamp, limits};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::leader::leadership::{LedTerm, in_each_term};
 use crate::leader::proposal_queue::{PendingRequest, ProposalQueue};
+use crate::leader::silent_leases;
 use crate::raft::apply_hints::ApplyHints;
 use crate::raft::consensus::AppliedState;
 use crate::system::broken::Broken;
@@ -95,8 +96,11 @@ impl StalledSagaScan {
     /// Returns only if the state is broken.
     async fn scan_again_and_again(&self) -> Result<(), Fault> {
         let _in_this_term = ForgottenWithTerm(&self.last_scan);
+        let mut looked_at = Timestamp(0);
         loop {
             sleep(EVERY).await;
+            let state = self.state.clone();
+            looked_at = self.work.run(move || silent_leases::log(&*state, looked_at)).await?;
             let counts = self.scan().await?;
             *self.last_scan.0.lock() = Some((self.clock.now(), counts));
         }

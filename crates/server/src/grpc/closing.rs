@@ -1,4 +1,4 @@
-//! How a client's connection closes. KubeMQ's subscribers need care, because nobody sends an event again once it is written.
+//! How a client's connection closes. KubeMQ's subscribers need care, because their events have no ack.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -14,6 +14,7 @@ use std::task::{Context, Poll, ready};
 
 use ticketrail_api::CONNECTION_CALLS;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::sync::watch;
 use tonic::codegen::http::{HeaderMap, header};
 
 use super::framing::Framing;
@@ -23,6 +24,8 @@ use crate::connections::{Io, PREFACE};
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
+const PING: u8 = 6;
+const ACK: u8 = 1;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 /// `UNAVAILABLE` without a reason, so the outcome is unknown. Literal fields leave the table alone (RFC 7541, section 6.2.2).
@@ -72,6 +75,9 @@ pub(super) struct OpenResponses {
     progress: Arc<Progress>,
     streams: BTreeSet<[u8; 4]>,
     on_reset: Box<dyn Fn() + Send>,
+    /// The sender of each [`ticketrail_api::ClientSignal`].
+    signal: watch::Sender<bool>,
+    has_read_eof: bool,
 }
 
 impl OpenResponses {
@@ -85,6 +91,8 @@ impl OpenResponses {
             progress: Arc::default(),
             streams: BTreeSet::new(),
             on_reset: Box::new(|| {}),
+            signal: watch::Sender::default(),
+            has_read_eof: false,
         }
     }
 
@@ -97,10 +105,16 @@ impl OpenResponses {
         self.progress.clone()
     }
 
+    pub(super) fn signal(&self) -> watch::Sender<bool> {
+        self.signal.clone()
+    }
+
     /// Ends them all, and waits until the client has closed the connection. A client that has had a `GOAWAY` does that by itself, so
     /// the server shuts down its side only if the connection `is_cut`: nginx drops what it has buffered if it reads the end of the
     /// connection while it still owes the answer to a ping.
     pub(super) async fn end(mut self, is_cut: bool) -> io::Result<()> {
+        let gets_status = self.outgoing.is_between_records() && !self.streams.is_empty() && !self.has_read_eof;
+        let signal = gets_status.then_some(self.signal);
         if self.outgoing.is_between_records() {
             let [.., high, middle, low] = STATUS.len().to_be_bytes();
             let header = [high, middle, low, HEADERS, END_STREAM | END_HEADERS];
@@ -114,15 +128,25 @@ impl OpenResponses {
             self.connection.flush().await?
         }
         // A socket that is closed with unread input discards its unsent output.
-        tokio::io::copy(&mut self.connection, &mut tokio::io::sink()).await.map(drop)
+        tokio::io::copy(&mut self.connection, &mut tokio::io::sink()).await?;
+        // A client that had not read everything would have reset the connection.
+        if let Some(signal) = signal {
+            signal.send_replace(true);
+        }
+        Ok(())
     }
 
     fn note_read(&mut self, bytes: &[u8]) {
         let preface = self.unread_preface.min(bytes.len());
         self.unread_preface -= preface;
-        self.incoming.pass(&bytes[preface..], |[_, _, _, kind, _, stream @ ..], _| {
+        self.incoming.pass(&bytes[preface..], |[_, _, _, kind, flags, stream @ ..], _| {
             if kind == RST_STREAM {
                 self.streams.remove(&stream);
+            }
+            // Frames of other kinds may follow the reset with which a client leaves.
+            if matches!(kind, DATA | HEADERS | RST_STREAM) || (kind == PING && flags & ACK != 0) {
+                // This fails if the connection has no subscriber.
+                let _ = self.signal.send(kind == RST_STREAM);
             }
         });
     }
@@ -153,6 +177,7 @@ impl AsyncRead for OpenResponses {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.connection).poll_read(context, buffer))?;
+        self.has_read_eof |= buffer.filled().len() == before;
         self.note_read(&buffer.filled()[before..]);
         Poll::Ready(Ok(()))
     }
@@ -224,6 +249,23 @@ mod tests {
         let mut received = Vec::new();
         client.read_to_end(&mut received).await?;
         Ok(received.split_off(sent))
+    }
+
+    #[tokio::test]
+    async fn a_client_has_read_its_status_only_if_it_closes_the_connection_after_that() -> io::Result<()> {
+        for has_closed_first in [false, true] {
+            let ((mut client, server), needs) = (tokio::io::duplex(1_000), NeedsTrailers(Arc::new(true.into())));
+            let mut server = OpenResponses::new(Box::new(server), needs);
+            let signal = server.signal().subscribe();
+            server.write_all(&frame(HEADERS, END_HEADERS, 1, &[0x88])).await?;
+            client.shutdown().await?;
+            if has_closed_first {
+                server.read_to_end(&mut Vec::new()).await?;
+            }
+            server.end(false).await?;
+            assert_eq!(*signal.borrow(), !has_closed_first);
+        }
+        Ok(())
     }
 
     #[tokio::test]

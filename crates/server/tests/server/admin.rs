@@ -93,7 +93,7 @@ async fn a_queue_is_made_changed_shown_and_deleted() {
     let settings = info.settings.unwrap();
     assert_eq!((settings.max_depth, settings.lease), (Some(7), seconds(30)));
     assert_eq!((settings.max_attempts, settings.backoff_cap), (Some(9), seconds(90)));
-    assert_eq!((settings.max_bytes, settings.failure_window), (Some(0), seconds(86_400)));
+    assert_eq!((settings.max_bytes, settings.failure_window), (Some(0), seconds(0)));
     assert_eq!((settings.backoff_base, settings.dead_letter_queue), (seconds(1), Some(String::new())));
     let stats = info.stats.unwrap();
     assert_eq!((stats.ready, stats.leased, stats.delayed, stats.bytes), (1, 1, 0, 5));

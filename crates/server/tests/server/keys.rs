@@ -232,51 +232,56 @@ async fn turning_keys_on_and_off_during_a_flood_loses_and_strands_nothing() {
 }
 
 #[tokio::test]
-async fn a_full_key_delays_the_others_of_a_producer_which_keeps_its_order() {
-    use ticketrail_client::NewMessage;
-    let server = start(v1::QueueSettings { key_max_depth: Some(1), ..by_seller() }).await;
-    let mut queues = server.queues().await;
-    send_for(&server, &["big"]).await;
-    let client = ticketrail_client::Client::builder().address(&server.address).connect().expect("an address");
-    let producer = client.queue(QUEUE).producer();
-    let big = producer.send(NewMessage::new("").header("seller", "big")).await.expect("taken");
-    let labels = [("namespace", "default"), ("queue", QUEUE), ("reason", "QUEUE_FULL")];
-    let refusals = async || page(&server.http()).await.value("ticketrail_refusals_total", &labels).unwrap_or(0.0);
-    // By its second try, the producer knows of the first refusal.
-    until_async("a second try", async || refusals().await >= 2.0).await;
-    let small = producer.send(NewMessage::new("").header("seller", "small")).await.expect("taken");
-    let so_far = refusals().await;
-    until_async("another try", async || refusals().await > so_far).await;
+async fn a_full_key_holds_up_only_its_own_messages_of_a_producer_and_their_groups() {
+    use ticketrail_client::{Client, NewMessage, Producer};
+    let server = start(v1::QueueSettings { key_max_depth: Some(20), ..by_seller() }).await;
+    send_for(&server, &["big"; 20]).await;
+    let patient = Client::builder().address(&server.address).timeout(Duration::from_secs(3_600));
+    let producer = Producer::builder(&patient.connect().expect("an address").queue(QUEUE)).unconfirmed(4).start();
+    let of_seller = |seller| NewMessage::new("").header("seller", seller);
+    let mut waiting = Vec::new();
+    let sending = async {
+        for _ in 0..20 {
+            waiting.push(producer.send(of_seller("big").group("order-7")).await.expect("taken"));
+        }
+        producer.send(of_seller("small")).await.expect("taken").await.expect("room");
+        waiting.push(producer.send(of_seller("small").group("order-7")).await.expect("taken"));
+    };
+    tokio::time::timeout(DEADLINE, sending).await.expect("the other key goes on");
 
-    let first = take(&mut queues, QUEUE, 10).await;
-    assert_eq!(sellers(&first), ["big"]);
-    settle(&mut queues, vec![ack(&first[0])]).await;
-    let (big, small) = (big.await.expect("room"), small.await.expect("room"));
-    assert!(big.sequence < small.sequence, "{big:?} {small:?}");
+    let mut queues = server.queues().await;
+    let ready = take(&mut queues, QUEUE, 100).await;
+    assert_eq!(ready.len(), 21);
+    settle(&mut queues, ready.iter().map(ack).collect()).await;
+    tokio::time::timeout(DEADLINE, producer.flush()).await.expect("room in time").expect("a producer");
+    let sequence = |confirm: ticketrail_client::Confirm| {
+        let sent = futures::FutureExt::now_or_never(confirm).expect("a result");
+        sent.expect("room").sequence
+    };
+    let sequences: Vec<u64> = waiting.into_iter().map(sequence).collect();
+    assert!(sequences.is_sorted(), "{sequences:?}");
     server.stop().await;
 }
 
 #[tokio::test]
-async fn a_producer_that_does_not_wait_for_keys_refuses_only_the_full_one() {
+async fn a_producer_fails_the_messages_of_a_full_key_that_it_cannot_keep() {
     use ticketrail_client::{Client, NewMessage, Producer};
     let server = start(v1::QueueSettings { key_max_depth: Some(1), ..by_seller() }).await;
     send_for(&server, &["big"]).await;
-    let patient = Client::builder().address(&server.address).timeout(Duration::from_secs(3_600));
-    let queue = patient.connect().expect("an address").queue(QUEUE);
-    let producer = Producer::builder(&queue).unconfirmed(4).wait_for_keys(false).start();
-    let sending = tokio::spawn(async move {
-        let mut refused = Vec::new();
-        for _ in 0..20 {
-            refused.push(producer.send(NewMessage::new("").header("seller", "big")).await.expect("taken"));
-        }
-        producer.send(NewMessage::new("").header("seller", "small")).await.expect("taken").await.expect("room");
-        for confirm in refused {
-            let error = confirm.await.expect_err("a full key");
-            assert_eq!(error.refusal().and_then(|refusal| refusal.key()), Some("big"), "{error}");
-        }
-    });
-    until_async("every send has its result", async || sending.is_finished()).await;
-    sending.await.expect("the expected results");
+    let client = Client::builder().address(&server.address).timeout(Duration::from_secs(5));
+    let queue = client.connect().expect("an address").queue(QUEUE);
+    // Three messages may wait, until their timeout.
+    let producer = Producer::builder(&queue).unconfirmed_bytes(1_000).start();
+    let mut confirms = Vec::new();
+    for _ in 0..20 {
+        confirms.push(producer.send(NewMessage::new("").header("seller", "big")).await.expect("taken"));
+    }
+    producer.send(NewMessage::new("").header("seller", "small")).await.expect("taken").await.expect("room");
+    for confirm in confirms {
+        let error = tokio::time::timeout(DEADLINE, confirm).await.expect("a result").expect_err("a full key");
+        assert_eq!(error.refusal().and_then(|refusal| refusal.key()), Some("big"), "{error}");
+    }
+    producer.close().await.expect("closed");
     server.stop().await;
 }
 

@@ -229,6 +229,7 @@ class QueueWorker(_Message):
     last_seen_at: Timestamp
     waiting: bool
     leases: int
+    silent_since: Timestamp
     def __init__(
         self,
         *,
@@ -236,6 +237,7 @@ class QueueWorker(_Message):
         last_seen_at: Timestamp | None = ...,
         waiting: bool | None = ...,
         leases: int | None = ...,
+        silent_since: Timestamp | None = ...,
     ) -> None: ...
 
 class DeliveryLimit(_Message):

@@ -18,7 +18,7 @@ pub(crate) fn definition(wire: Option<v1::SagaDefinition>) -> Result<SagaDefinit
     let Some(wire) = wire else {
         return Err(FieldError::new(FIELD, "expected a definition, but there is none").into());
     };
-    let v1::SagaDefinition { name, steps, deadline, cancelled, review, retention, events, search } = wire;
+    let v1::SagaDefinition { name, steps, deadline, cancelled, review, retention, events, search, id_retention } = wire;
     let Some(deadline) = deadline else {
         let reason = "expected how long a saga may take, but there is no deadline; add one, such as 15m";
         return Err(FieldError::new(format!("{FIELD}.deadline"), reason).into());
@@ -30,6 +30,16 @@ pub(crate) fn definition(wire: Option<v1::SagaDefinition>) -> Result<SagaDefinit
         cancelled: cancelled.map(|v1::SagaEnd { status, publish }| SagaEnd { status, publish }),
         review: review.map(self::review).transpose()?,
         retention_ms: retention.map(|wire| time(&format!("{FIELD}.retention"), &wire)).transpose()?,
+        id_retention_ms: id_retention
+            .map(|wire| {
+                field::duration_ms(
+                    &format!("{FIELD}.id_retention"),
+                    &wire,
+                    limits::SAGA_TIME_MIN_MS,
+                    limits::SAGA_ID_RETENTION_MS,
+                )
+            })
+            .transpose()?,
         events: events.map(|v1::SagaEvents { queue, start, cancel }| SagaEvents { queue, start, cancel }),
         search,
     };
@@ -164,7 +174,8 @@ pub(crate) fn definition_info(info: SagaDefinitionInfo) -> v1::SagaDefinitionInf
 }
 
 fn definition_to_wire(definition: SagaDefinition) -> v1::SagaDefinition {
-    let SagaDefinition { name, steps, deadline_ms, cancelled, review, retention_ms, events, search } = definition;
+    let SagaDefinition { name, steps, deadline_ms, cancelled, review, retention_ms, events, search, id_retention_ms } =
+        definition;
     let review = review.map(|SagaReview { status, owner, queue, after_ms }| v1::SagaReview {
         status,
         owner,
@@ -178,6 +189,7 @@ fn definition_to_wire(definition: SagaDefinition) -> v1::SagaDefinition {
         cancelled: cancelled.map(|SagaEnd { status, publish }| v1::SagaEnd { status, publish }),
         review,
         retention: retention_ms.map(duration_of_ms),
+        id_retention: id_retention_ms.map(duration_of_ms),
         search,
         events: events.map(|SagaEvents { queue, start, cancel }| v1::SagaEvents { queue, start, cancel }),
     }
@@ -280,6 +292,7 @@ mod tests {
                 after: seconds(3_600),
             }),
             retention: seconds(86_400),
+            id_retention: seconds(400 * 86_400),
             search: vec!["input.customer".into()],
             events: None,
         }
@@ -358,6 +371,7 @@ mod tests {
         row(|order| order.steps[0].queue = "q".repeat(197), "definition.steps[0].queue", "at most 196 bytes");
         row(|order| order.steps[1].undo = "x".into(), "definition.steps[1].undo", "beside a queue");
         row(|order| order.review.as_mut().unwrap().after = seconds(0), "definition.review.after", "0 s");
+        row(|order| order.id_retention = seconds(401 * 86_400), "definition.id_retention", "400 d");
         row(|order| order.retention = seconds(367 * 86_400), "definition.retention", "366 d");
         let many = |order: &mut v1::SagaDefinition| {
             order.steps[0].retry = Some(v1::RetryPolicy { max_attempts: Some(101), ..Default::default() });

@@ -33,7 +33,7 @@ settings! {
     max_bytes => max_bytes: Count(u64::MAX, "bytes"),
     lease => lease_ms: Duration(limits::LEASE_MIN_MS, limits::LEASE_MAX_MS),
     max_attempts => max_attempts: Count(limits::ATTEMPTS_MAX, "attempts"),
-    failure_window => failure_window_ms: Duration(1_000, limits::FAILURE_WINDOW_MAX_MS),
+    failure_window => failure_window_ms: Duration(0, limits::FAILURE_WINDOW_MAX_MS),
     backoff_base => backoff_base_ms: Duration(1, limits::BACKOFF_MAX_MS),
     backoff_cap => backoff_cap_ms: Duration(1, limits::BACKOFF_MAX_MS),
     dead_letter_queue => dead_letter_queue: QueueName,

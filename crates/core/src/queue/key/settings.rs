@@ -5,6 +5,7 @@ use crate::queue::settings::QueueSettings;
 use crate::refs::QueueRef;
 use crate::rejection::{Rejection, invalid};
 use crate::saga::events::binding;
+use crate::saga::kept_keys;
 use crate::state::Txn;
 
 /// Refuses `max_wait` beside `key_by`.
@@ -25,6 +26,9 @@ pub(crate) fn check_change(
     after: &QueueSettings,
     keeps_keys: bool,
 ) -> Result<(), Error> {
+    if after.key_by() != before.key_by() {
+        kept_keys::check_source(txn, &queue.namespace, after.key_by(), |name| Ok(name == queue))?;
+    }
     if !after.key_by().is_empty() {
         let Some(saga) = binding::definition_of(txn, queue)? else { return Ok(()) };
         let reason = format!(

@@ -27,7 +27,7 @@ pub(crate) enum Source<'a> {
 
 impl<'a> Source<'a> {
     /// `None`: the text is empty, or no source.
-    fn parse(key_by: &'a str) -> Option<Self> {
+    pub(crate) fn parse(key_by: &'a str) -> Option<Self> {
         match key_by.split_once(':') {
             Some(("header", name)) => Some(Self::Header(name)),
             Some(("tag", name)) => Some(Self::Tag(name)),

@@ -7,7 +7,7 @@ use crate::rejection::{Rejection, invalid};
 
 /// Defines the struct of the settings. Each field has `#[setting(...)]`, with `default` or `since`, and then an optional `check`:
 ///
-/// - `default`: its value in a new queue. Only the settings of the first format have one. A later one must stay absent until it is
+/// - `default`: its value in a new queue, in the newest format. Only the settings of the first format have one. A later one must stay absent until it is
 ///   set, so that replaying an older log writes the same bytes.
 /// - `since`: the [`Feature`](crate::Feature) that it came with. A command with this setting needs that format.
 /// - `check`: a function that refuses a bad value. `check_with_others` is one that gets all settings.

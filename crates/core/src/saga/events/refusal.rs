@@ -41,6 +41,9 @@ pub(crate) fn of(rejection: &Rejection) -> Failure {
             let text = format!("expected a new id or the same input, but saga {:?} has another input", saga.id);
             failure("SAGA_EXISTS", text)
         }
+        Rejection::SagaIdUsed(used) => {
+            failure("SAGA_EXISTS", format!("an earlier saga has used the id {:?}, and has ended", used.saga.id))
+        }
         Rejection::SagaTooLate(at) if at.step.is_empty() => {
             let text = format!("expected a saga that can be cancelled, but {:?} is past that point", at.saga.id);
             failure("TOO_LATE", text)

@@ -1,4 +1,4 @@
-//! All that differs between versions of a definition, apart from `search`, which changes nothing that a saga does.
+//! All that differs between versions of a definition, apart from `search` and `id_retention`, which change nothing that a saga does.
 
 use super::{Versions, record};
 use crate::saga::definition::{SagaDefinition, SagaStep};
@@ -28,8 +28,17 @@ impl Edits {
         let moved = (0u32..).zip(&source.steps).filter(|(step, _)| has_moved(*step)).map(|(_, step)| &step.name);
         record::add_names(&mut self.steps, edited.chain(moved));
 
-        let SagaDefinition { deadline_ms, cancelled, review, retention_ms, events, name: _, steps: _, search: _ } =
-            source;
+        let SagaDefinition {
+            deadline_ms,
+            cancelled,
+            review,
+            retention_ms,
+            events,
+            name: _,
+            steps: _,
+            search: _,
+            id_retention_ms: _,
+        } = source;
         for (field, differs) in [
             ("deadline", *deadline_ms != target.deadline_ms),
             ("cancelled", *cancelled != target.cancelled),

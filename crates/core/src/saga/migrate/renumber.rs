@@ -186,6 +186,7 @@ fn renumber_record(record: &mut SagaRecord, numbers: &Numbers) {
         repeat_window: _,
         held_events: _,
         overflowed_events: _,
+        has_noted_id: _,
     } = record;
     for set in [done, failed, undone, given_up, early, skipped, cancelled, unanswered] {
         *set = numbers.set(*set);

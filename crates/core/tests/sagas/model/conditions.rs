@@ -2,7 +2,7 @@
 //! brackets but those of `has`, and no spaces in strings.
 
 use super::json::{Json, Value};
-use super::{Now, Saga};
+use super::{Now, Saga, Where};
 
 /// Why there is no answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +58,10 @@ impl Saga {
             }
             reader.key(&step.key)?;
             if !step.wait_until.is_empty() {
-                reader.time(&step.wait_until, now)?;
+                let is_late = Some(reader.time(&step.wait_until, now)?) >= self.deadline;
+                if is_late && now.is_safe_by_default && self.place(name) != Where::AfterPivot {
+                    return Err(Unanswered::Error);
+                }
             }
             let list = if step.each.is_empty() { Vec::new() } else { reader.list(&step.each)? };
             for item in list.iter().enumerate() {

@@ -10,6 +10,7 @@ use super::{Awaits, Lease, Message, Now, Saga, Where, split};
 pub(crate) struct Budget {
     /// 0: without limit.
     pub(crate) attempts: u32,
+    /// 0: all failures count.
     pub(crate) failure_window: u64,
 }
 
@@ -112,7 +113,7 @@ impl Saga {
         let Awaits::Worker(message) = &mut live.awaits else { return true };
         message.lease = None;
         if how != Unacked::Released {
-            if message.failures == 0 || now.cluster - message.failing_since >= budget.failure_window {
+            if message.failures == 0 || (1..=now.cluster - message.failing_since).contains(&budget.failure_window) {
                 (message.failures, message.failing_since) = (0, now.cluster);
             }
             message.failures += 1;

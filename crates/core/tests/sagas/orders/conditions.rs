@@ -124,11 +124,27 @@ fn a_step_waits_until_a_time_in_the_input() -> Done {
     shows(&world, Running, "", &[("slot", SagaStepState::Done), ("pay", Live)]);
     let world = started(steps(), r#"{"slot": "2025-01-01T00:00:00Z"}"#)?;
     shows(&world, Running, "", &[("slot", SagaStepState::Done), ("pay", Live)]);
-    let mut world = defined(definition(steps()))?;
+    // No deadline applies after the pivot.
+    let mut world = defined(definition([pivot()].into_iter().chain(steps().into_iter().take(1)).collect()))?;
     for slot in [r#""2027-01-02T00:00:01Z""#, r#""tomorrow""#, "1767225660", "null"] {
         is_refused(&start(&mut world, &format!(r#"{{"slot": {slot}}}"#))?, "Invalid");
     }
     assert!(matches!(start(&mut world, r#"{"slot": "2027-01-02T00:00:00Z"}"#)?, SagaOutcome::Started(_)));
+    Ok(())
+}
+
+#[test]
+fn a_start_is_refused_if_its_deadline_would_come_before_the_end_of_a_pause() -> Done {
+    let definition = definition(vec![SagaStep { wait_until: "input.slot".into(), ..step("slot", "", "") }, pivot()]);
+    let (late, in_time) = (r#"{"slot": "2026-01-01T00:15:00Z"}"#, r#"{"slot": "2026-01-01T00:14:59Z"}"#);
+    let mut world = defined(definition.clone())?;
+    let refusal = format!("{:?}", start(&mut world, late)?);
+    assert!(refusal.contains("input.slot is 0 s after the saga's deadline"), "{refusal}");
+    assert!(definition.preview(late.into(), Timestamp(world.now.cluster), TimeSyntax::AsPrinted).is_err());
+    let later =
+        StartSaga { input: late.into(), deadline_at_ms: world.now.cluster + 16 * 60_000, ..StartSaga::default() };
+    assert!(matches!(change(&mut world, SagaVerb::Start(later))?, SagaOutcome::Started(_)));
+    assert!(matches!(start(&mut defined(definition)?, in_time)?, SagaOutcome::Started(_)));
     Ok(())
 }
 
