@@ -332,7 +332,7 @@ impl Judge<'_> {
         self.define_for(name, steps, None)
     }
 
-    /// Stores a definition whose finished sagas are kept for `retention`.
+    /// Stores a definition whose finished sagas and their ids are kept for `retention`.
     pub(crate) fn define_for(
         &self,
         name: &str,
@@ -344,6 +344,7 @@ impl Judge<'_> {
             steps,
             deadline: duration(Duration::from_secs(3_600)),
             retention: retention.and_then(duration),
+            id_retention: retention.and_then(duration),
             cancelled: Some(v1::SagaEnd { status: "CANCELLED".to_owned(), ..Default::default() }),
             ..Default::default()
         };

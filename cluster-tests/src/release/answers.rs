@@ -13,21 +13,24 @@ pub(super) struct Comparison {
     any: Vec<String>,
     /// The ends of paths that the old answer may lack.
     added: Vec<String>,
+    /// The ends of paths with a count that may be higher than it was.
+    more: Vec<String>,
     /// The cluster time at which the release was killed.
     killed_at: String,
 }
 
 impl Comparison {
     pub(super) fn new(killed_at: &str) -> anyhow::Result<Self> {
-        let (mut any, mut added) = (Vec::new(), Vec::new());
+        let (mut any, mut added, mut more) = (Vec::new(), Vec::new(), Vec::new());
         for line in fs::read_to_string(MAY_DIFFER)?.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
             match line.split_once(' ') {
                 Some(("any", path)) => any.push(path.to_owned()),
                 Some(("added", path)) => added.push(path.to_owned()),
-                _ => bail!("expected `any` or `added` and a path in {MAY_DIFFER}, but got {line:?}"),
+                Some(("more", path)) => more.push(path.to_owned()),
+                _ => bail!("expected `any`, `added` or `more` and a path in {MAY_DIFFER}, but got {line:?}"),
             }
         }
-        Ok(Self { any, added, killed_at: killed_at.to_owned() })
+        Ok(Self { any, added, more, killed_at: killed_at.to_owned() })
     }
 
     /// The first difference between two values at `path`.
@@ -38,7 +41,9 @@ impl Comparison {
         }
         let is_new_position =
             |value: &Value| path.ends_with(".position") && value.is_object() && value["replayed"].is_null();
+        let count = |value: &Value| value.as_str().and_then(|count| count.parse::<u64>().ok());
         match (old, new) {
+            _ if is_one_of(&self.more) && count(new) > count(old) => None,
             _ if is_new_position(old) && is_new_position(new) => None,
             (Value::Object(olds), Value::Object(news)) => {
                 let mut fields = olds.keys().chain(news.keys().filter(|field| !olds.contains_key(*field)));
@@ -72,6 +77,7 @@ mod tests {
         let differs = |old: Value, new: Value| comparison.difference("Get", &old, &new).is_some();
         assert!(differs(json!({"stats": {}}), json!({"stats": {"ready": "1"}})));
         assert!(differs(json!({"stats": {"ready": "1"}}), json!({"stats": {}})));
+        assert!(differs(json!({"stats": {"dedupIds": "12"}}), json!({"stats": {"dedupIds": "6"}})));
         assert!(differs(json!({"messages": [1]}), json!({"messages": [1, 2]})));
         assert!(differs(json!({"position": {"replayed": true}}), json!({"position": {"index": "9"}})));
         assert!(differs(json!({"heldBy": 1}), json!({"heldBy": 2})));

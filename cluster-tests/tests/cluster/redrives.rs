@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use ticketrail_client::{Client, DeadLetters, NewMessage, Redrive, RedriveState, Settlement};
+use ticketrail_client::{
+    Client, DeadLetters, NewMessage, OnGroupFailure, QueueConfig, Redrive, RedriveState, Settlement,
+};
 use ticketrail_cluster_tests::cluster::Cluster;
 use ticketrail_cluster_tests::load;
 use ticketrail_cluster_tests::size::size;
@@ -29,6 +31,8 @@ fn a_redrive_moves_what_was_counted_though_its_leader_is_killed() -> anyhow::Res
     let messages: u64 = size("TICKETRAIL_TEST_DEAD_LETTERS", 3_000)?;
     let mut cluster = Cluster::start(&[])?;
     let (runtime, client) = load::connect(&cluster.addresses())?;
+    let continuing = QueueConfig::default().on_group_failure(OnGroupFailure::Continue);
+    runtime.block_on(client.admin().create_queue(ORDERS, continuing))?;
     // Every third one has another cause.
     runtime.block_on(fail(&client, 0..messages))?;
     let wanted: Vec<u64> = (0..messages).filter(|number| is_of_gateway(*number)).collect();

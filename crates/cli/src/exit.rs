@@ -339,7 +339,7 @@ fn judge(error: &Error) -> (Exit, Option<String>) {
         Reason::SagaDefinitionNotFound => {
             "list them with `rail saga ls`, or store it with `rail saga apply FILE`".to_owned()
         }
-        Reason::SagaExists => "start it under another id, or with the input and the content type that it has".to_owned(),
+        Reason::SagaExists => "start it under another id".to_owned(),
         Reason::Leased => "wait until the worker finishes or its lease expires: see `rail saga show`".to_owned(),
         Reason::StepNotWaiting => {
             "see which steps are stuck or waiting, and the commands for them, with `rail saga show`"
@@ -443,6 +443,7 @@ fn full(namespace: &str, queue: &str, refusal: &Refusal, wait: Option<String>) -
     let update = |options: &str| command_in(namespace, "queue update", &[queue], options);
     let (meanwhile, change) = match refusal.metadata.get("bound").map_or("max_depth", String::as_str) {
         "dedup_ids" => return format!("shorten how long they are remembered: `{}`", update("--dedup-window 1h")),
+        "group_overdue" => return "send it again in a moment".to_owned(),
         "shed" => ("give it a higher --priority", format!("change the rules: `{}`", update("--shed"))),
         "key_max_depth" => {
             let set =

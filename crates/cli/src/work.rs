@@ -11,7 +11,7 @@ mod post;
 mod request_headers;
 
 use std::io;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -39,9 +39,6 @@ const UNKILLABLE: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 /// Signals that come within this time of the first are the same request: wrappers send one to the process and one to its group.
 const ECHO: Duration = Duration::from_millis(100);
-
-const FIXED_ORDER: &str = "warning: the queues are served in the order given, so the steps and undos of sagas wait while an earlier \
-queue has messages; add --later-steps-first to finish sagas before beginning new ones";
 
 const HELP: &str = "\
 The message's body is the command's stdin. Its environment has RAIL_MESSAGE_ID, RAIL_QUEUE, RAIL_RECEIVE_COUNT, \
@@ -91,15 +88,12 @@ signalled, whatever its exit code.";
 pub struct WorkArgs {
     #[command(flatten)]
     connection: Connection,
-    /// The queue, or up to 16 queues; messages of earlier queues come first
+    /// The queue, or up to 16 queues; undos and later steps of sagas come first, then the messages of earlier queues
     #[arg(required = true, num_args = 1..=16, value_name = "QUEUE")]
     queues: Vec<String>,
     /// The command for each message, run with `sh -c`
     #[arg(long, required_unless_present = "url", value_name = "CMD")]
     exec: Option<String>,
-    /// Finish sagas before beginning new ones: undos come first, then later steps, whatever the order of the queues
-    #[arg(long)]
-    later_steps_first: bool,
     /// The maximum number of concurrent commands or requests
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1_000), value_name = "N")]
     concurrency: u16,
@@ -255,7 +249,6 @@ async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
         None => Handler::Post(Box::new(Endpoint::new(&args.endpoint)?), Statuses { no_effect, unavailable }),
     });
     say_why_nothing_comes(&client, &args.queues).await;
-    let order_warning = (args.queues.len() > 1 && !args.later_steps_first).then(Once::new);
     let mut queues = args.queues.into_iter();
     let mut worker = client
         .queue(queues.next().unwrap_or_default())
@@ -281,20 +274,12 @@ async fn carry_out(args: WorkArgs, format: Format) -> Result<Exit, Failure> {
     if let Some(time_limit) = time_limit {
         worker = worker.timeout(time_limit);
     }
-    if args.later_steps_first {
-        worker = worker.later_steps_first();
-    }
     // A restart would end no request at the service, and would send it more.
     if matches!(*handler, Handler::Post(..)) {
         worker = worker.outlast_hangs();
     }
     let watched = Arc::clone(&handler);
-    let handler = move |task: Task, context| {
-        if let (Some(warning), Some(_)) = (&order_warning, &task.saga) {
-            warning.call_once(|| output::say(FIXED_ORDER));
-        }
-        Arc::clone(&handler).handle(task, context)
-    };
+    let handler = move |task: Task, context| Arc::clone(&handler).handle(task, context);
     let signals = Mutex::new(Signals::new()?);
     let first = async {
         let mut signals = signals.lock().await;

@@ -205,7 +205,7 @@ impl Hooks {
     {
         #[cfg(feature = "postgres")]
         if outgoing.via == Via::Direct {
-            crate::saga::inbox::postgres::warn_in_transaction(outgoing.operation);
+            crate::saga::inbox::postgres::refuse_in_transaction(outgoing.operation)?;
         }
         if self.0.is_empty() {
             return call(outgoing.headers).await;

@@ -202,6 +202,8 @@ impl Producer {
     /// ended because its runtime was shut down. The result of the message itself is in [`Confirm`]: as for every change, see
     /// [`Error`].
     pub async fn send(&self, message: impl Into<NewMessage>) -> Result<Confirm, Error> {
+        #[cfg(feature = "postgres")]
+        crate::saga::inbox::postgres::refuse_in_transaction(crate::hook::Operation::Send)?;
         let message = message.into().into_wire()?;
         let size = |map: &std::collections::BTreeMap<String, String>| -> usize {
             map.iter().map(|(name, value)| name.len() + value.len()).sum()

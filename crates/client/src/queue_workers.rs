@@ -25,11 +25,12 @@ pub struct QueueWorkers {
 
 impl QueueWorkers {
     pub(crate) fn from_wire(workers: v1::QueueWorkers) -> Self {
-        let worker = |v1::QueueWorker { name, last_seen_at, waiting, leases }| QueueWorker {
+        let worker = |v1::QueueWorker { name, last_seen_at, waiting, leases, silent_since }| QueueWorker {
             name,
             last_seen_at: wire::some_time(last_seen_at),
             waiting,
             leases,
+            silent_since: wire::maybe_time(silent_since),
         };
         Self {
             no_worker: workers.no_worker,
@@ -53,4 +54,6 @@ pub struct QueueWorker {
     pub waiting: bool,
     /// How many leases of this queue it holds.
     pub leases: u64,
+    /// If one of those has had no new progress for 15 minutes, so that its handler may be hung: since when.
+    pub silent_since: Option<SystemTime>,
 }

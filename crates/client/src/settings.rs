@@ -57,10 +57,11 @@ settings! {
     max_bytes: u64,
     /// The lease, unless the receive sets one. 1 s to 12 h. Default 60 s.
     lease: Duration,
-    /// A message is dead-lettered after this many failures within `failure_window`, 1 to 100; 0: no limit. Default 20:
+    /// A message is dead-lettered after this many failures, 1 to 100; 0: no limit. Default 20:
     /// with the default backoff, a message is tried for one to two hours.
     max_attempts: u32,
-    /// The period in which failures are counted, 1 s to 366 days. It starts with the first failure. Default 24 h.
+    /// The period after which the count of failures starts again, 1 s to 366 days. It opens with the first failure, and time in
+    /// backoff does not count. Zero: none, which is the default.
     failure_window: Duration,
     /// The base of the backoff, 1 ms to 1 day. Default 1 s.
     backoff_base: Duration,
@@ -74,7 +75,7 @@ settings! {
     /// How many messages a second the workers finish: up to 1,000,000, with three decimals. Used for `max_wait` until
     /// the rate has been measured. 0: unknown. Default 0.
     expected_rate: f64,
-    /// What happens to a group when its first message is dead-lettered. Default: the group continues.
+    /// What happens to a group when its first message is dead-lettered. Default: the group waits for the dead letter.
     on_group_failure: OnGroupFailure,
     /// Which messages are refused first as the queue fills up, at most 10 rules. Default: none.
     shed: Vec<ShedRule>,
@@ -116,7 +117,7 @@ settings! {
     key_rate: f64,
     /// How many messages of one key may be leased in one burst, up to 1,000,000; 0: one second's worth of `key_rate`. Default 0.
     key_burst: u64,
-    /// The maximum number of messages of one key, in all states together; 0: no limit. Default 0.
+    /// The maximum number of messages of one key, in all states together; 0: as many as the queue has free. Default 0.
     key_max_depth: u64,
 }
 

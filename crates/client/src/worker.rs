@@ -271,7 +271,6 @@ impl Worked {
 pub struct Worker {
     queue: Queue,
     also: Vec<String>,
-    later_steps_first: bool,
     pub(crate) answers_checks: bool,
     concurrency: usize,
     pub(crate) max_overdue: usize,
@@ -296,7 +295,6 @@ impl Worker {
         Self {
             queue: queue.clone(),
             also: Vec::new(),
-            later_steps_first: false,
             answers_checks: false,
             concurrency: 8,
             max_overdue: 0,
@@ -316,16 +314,10 @@ impl Worker {
         }
     }
 
-    /// Works on another queue of the namespace too. The messages of earlier queues come first. At most 15 more queues.
+    /// Works on another queue of the namespace too. The undos and later steps of sagas come first, and then the messages of earlier
+    /// queues. At most 15 more queues.
     pub fn also(mut self, queue: impl Into<String>) -> Self {
         self.also.push(queue.into());
-        self
-    }
-
-    /// Finishes sagas before beginning new ones, whatever the order of the queues: undos come first, then later steps. No queue
-    /// starves. A [participant](crate::saga::Participant) always does this.
-    pub fn later_steps_first(mut self) -> Self {
-        self.later_steps_first = true;
         self
     }
 
@@ -544,7 +536,6 @@ impl Worker {
         let Self {
             queue,
             also,
-            later_steps_first,
             answers_checks,
             concurrency,
             max_overdue,
@@ -569,7 +560,6 @@ impl Worker {
                 namespace: client.namespace().to_owned(),
                 queue: queue.name().to_owned(),
                 more_queues: also,
-                later_steps_first,
                 answers_checks,
                 lease: lease.map(wire::to_duration),
                 worker: name.unwrap_or_else(wire::this_process),

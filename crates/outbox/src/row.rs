@@ -183,7 +183,9 @@ impl Row {
             Some(topic) => {
                 let mut event =
                     NewEvent::new(body).event_type(kind).content_type(content_type).event_id(uuid(event_id));
-                event = event.aggregate(&aggregate, 0);
+                if !aggregate.is_empty() {
+                    event = event.aggregate(&aggregate, 0);
+                }
                 event = tags.into_iter().fold(event, |event, (key, value)| event.tag(key, value));
                 event = headers.into_iter().fold(event, |event, (name, value)| event.header(name, value));
                 (Destination::Topic(topic), Content::Event(event))
@@ -192,7 +194,9 @@ impl Row {
                 let fields = Fields::new(&aggregate, &tags, &headers);
                 let mut message =
                     NewMessage::new(body).message_type(kind).content_type(content_type).dedup(uuid(event_id));
-                message = message.group(&aggregate);
+                if !aggregate.is_empty() {
+                    message = message.group(&aggregate);
+                }
                 message = tags.into_iter().fold(message, |message, (key, value)| message.tag(key, value));
                 message = headers.into_iter().fold(message, |message, (name, value)| message.header(name, value));
                 if let Some(priority) = priority.and_then(|priority| u8::try_from(priority).ok()) {

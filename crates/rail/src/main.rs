@@ -5,7 +5,7 @@
 //! - [`ticketrail_cli`]: `rail msg`, `rail work`, and what all commands share;
 //! - [`view`]: printing; [`settings`]: a queue's settings on the command line, in files and in output; [`yaml`]: reads YAML;
 //!   [`toml_text`]: writes TOML; [`progress`]: a progress bar;
-//! - [`empty`]: refuses empty values; [`key_advice`]: warns of keys that protect less than it seems;
+//! - [`empty`]: refuses empty values;
 //! - [`store`]: object storage; [`metrics`]: serves those of a relay, an archiver or a standby;
 //! - [`topology`]: queues and namespaces in a file, and how they differ from those of the server; [`saga_file`]: definitions of
 //!   sagas in a file.
@@ -16,7 +16,6 @@ mod confirm;
 #[cfg(feature = "server")]
 mod demo;
 mod empty;
-mod key_advice;
 mod metrics;
 mod partial_view;
 mod progress;

@@ -171,7 +171,8 @@ fn with<T, V>(target: T, value: Option<V>, set: impl FnOnce(T, V) -> T) -> T {
     }
 }
 
-const KEYS: [&str; 8] = ["saga", "deadline", "steps", "events", "cancelled", "review", "retention", "search"];
+const KEYS: [&str; 9] =
+    ["saga", "deadline", "steps", "events", "cancelled", "review", "retention", "id_retention", "search"];
 const STEP_KEYS: [&str; 19] = [
     "name",
     "after",
@@ -221,6 +222,7 @@ fn definition(name: String, root: Part<'_>) -> Read<Definition> {
     }
     let search = root.texts("search", "paths such as [input.customer]")?.unwrap_or_default();
     definition = search.into_iter().fold(definition, Definition::search);
+    definition = with(definition, root.time("id_retention")?, Definition::id_retention);
     Ok(with(definition, root.time("retention")?, Definition::retention))
 }
 
@@ -314,6 +316,7 @@ retention: 7d
 search:
   - input.customer
   - steps.check.output.case
+id_retention: 30d
 ";
 
     #[test]
@@ -331,6 +334,7 @@ search:
             .cancelled("CANCELLED")
             .review(Review::new("REVIEW").owner("orders-team").queue("orders.review").after(seconds(86_400)))
             .retention(seconds(7 * 86_400))
+            .id_retention(seconds(30 * 86_400))
             .search("input.customer")
             .search("steps.check.output.case");
         assert_eq!(read.definition, expected);

@@ -258,15 +258,6 @@ impl Topology {
         self.namespaces.iter().filter(said).map(|(name, _)| name.as_str())
     }
 
-    pub(crate) fn has_queue(&self, namespace: &str, queue: &str) -> bool {
-        self.namespaces.get(namespace).is_some_and(|wanted| wanted.queues.contains_key(queue))
-    }
-
-    pub(crate) fn has_saga(&self, namespace: &str, saga: &str) -> bool {
-        let sagas = self.namespaces.get(namespace).and_then(|wanted| wanted.workflows.sagas.as_ref());
-        sagas.is_some_and(|sagas| sagas.contains_key(saga))
-    }
-
     /// The changes that turn the current state `there` into the wanted one. Namespaces come first, then dependencies, queues
     /// with their rules, topics, sagas and schedules, and deletions last.
     ///
@@ -274,7 +265,7 @@ impl Topology {
     /// queues of these namespaces that the files do not mention are deleted, except those that they imply, and
     /// the subscriptions of wanted topics that the files do not mention end. [`Workflows`] says which sagas and schedules go.
     pub(crate) fn changes(&self, there: &[There], prune: bool) -> Vec<Change> {
-        let mut changes = Vec::new();
+        let (mut changes, mut after_sagas) = (Vec::new(), Vec::new());
         let both = || there.iter().filter_map(|there| Some((there, self.namespaces.get(&there.namespace.name)?)));
         for (there, wanted) in both() {
             changes.extend(wanted.defaults.as_ref().and_then(|wanted| defaults_change(&there.namespace, wanted)));
@@ -290,7 +281,9 @@ impl Topology {
                 let found = there.queues.iter().find(|queue| queue.name == *name);
                 let rules = wanted.rules.get(name).map(|rules| keys::changes(there, name, rules, prune));
                 let (before, after) = rules.unwrap_or_default();
-                changes.extend(
+                let is_late = wanted.workflows.sagas.is_some()
+                    && found.is_some_and(|found| keys::needs_step_keys(found, settings));
+                (if is_late { &mut after_sagas } else { &mut changes }).extend(
                     before.into_iter().chain(queue_change(&there.namespace.name, name, found, settings)).chain(after),
                 );
             }
@@ -302,6 +295,7 @@ impl Topology {
             }
         }
         changes.extend(both().flat_map(|(there, wanted)| wanted.workflows.changes(there)));
+        changes.extend(after_sagas);
         if prune {
             for (there, wanted) in both() {
                 changes.extend(prune::deletions(there, wanted));

@@ -120,7 +120,7 @@ pub(super) fn undo_during_step(stage: &Stage<'_>) -> anyhow::Result<()> {
     driver.event("told", "o-1")?;
     same("handlers that ran while the step was open", driver.all("began").len(), 1)?;
 
-    // The handler returns after it was told to stop, so nobody knows how much of its work is done.
+    // The handler returns after it was told to stop, so its result is not stored, and the undo is in doubt.
     gate.open()?;
     driver.event("ended", "o-1")?;
     let undo = the_undo(&driver)?;

@@ -150,12 +150,8 @@ pub(super) fn marker(stage: &Stage<'_>) -> anyhow::Result<()> {
     )?;
     // The transaction commits, but the ack is refused for as long as its topic is missing.
     let commit = json!({"publish": [{"topic": "late", "event": {"body": {}, "type": "Credited"}}]});
-    let done =
-        judge.send("orders", body("done", [json!({"output": {"points": 7}, "commit": commit, "direct": "direct"})]))?;
-    let failing = judge.send(
-        "orders",
-        body("fails", [json!({"then": "throw", "text": "a bug", "direct": "direct", "progress": 1})]),
-    )?;
+    let done = judge.send("orders", body("done", [json!({"output": {"points": 7}, "commit": commit})]))?;
+    let failing = judge.send("orders", body("fails", [json!({"then": "throw", "text": "a bug", "progress": 1})]))?;
     let enqueued_at = judge.message(&done)?.message.and_then(|message| message.enqueued_at).unwrap_or_default();
     driver.ask(json!({"do": "work", "queue": "orders", "postgres": postgres}))?;
     same("the refusal", judge.failed(&done, 1)?.history[0].code.as_str(), "TOPIC_NOT_FOUND")?;
@@ -177,8 +173,10 @@ pub(super) fn marker(stage: &Stage<'_>) -> anyhow::Result<()> {
     same("the progress of work that was rolled back", &again["progress"], &Value::Null)?;
     until("the old marker to be deleted", || same("it", inbox.read("|old").is_ok(), false))?;
     inbox.read("|young").and(inbox.read("shop|order|pay|do|old"))?;
-    let log = stage.whole_log();
-    same("warnings of three direct calls", log.lines().filter(|line| line.contains("inside a transaction")).count(), 1)
+    let direct = judge.send("orders", body("direct", [json!({"direct": "direct"})]))?;
+    let text = judge.failed(&direct, 1)?.history[0].text.clone();
+    anyhow::ensure!(text.contains("inside a transaction"), "expected the refusal of a direct call, but got {text:?}");
+    same("its messages and effects", (judge.stats("direct")?.enqueued, inbox.effects("direct")?), (0, 0))
 }
 
 pub(super) fn resent(stage: &Stage<'_>) -> anyhow::Result<()> {

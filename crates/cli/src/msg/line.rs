@@ -86,12 +86,18 @@ pub(super) fn parse(line: &[u8], queue: &str) -> Result<NewMessage, String> {
             |name: &str, json: Json<'_>| MAY_BE_NONE.contains(&name) && json.text().is_ok_and(|text| text == NONE);
         fields.members.retain(|(name, json)| !is_off(name, *json));
     }
-    let mut message =
-        with_times(content(&fields)?, &fields)?.group(fields.text("group")?).dedup(fields.text("dedup_id")?);
+    let mut message = with_times(content(&fields)?, &fields)?;
+    let (group, dedup_id) = (fields.text("group")?, fields.text("dedup_id")?);
+    if !group.is_empty() {
+        message = message.group(group);
+    }
+    if !dedup_id.is_empty() {
+        message = message.dedup(dedup_id);
+    }
     if let Some(priority) = fields.read("priority", |json| json.whole_number(9))? {
         message = message.priority(priority);
     }
-    if let Some(retry) = fields.read("retry", Json::members)? {
+    if let Some(retry) = fields.read("retry", Json::members)?.filter(|retry| !retry.is_empty()) {
         let retry = Fields::of(retry, "retry.", &[RETRY_FIELDS])?;
         message = message.retry(MessageRetry {
             max_attempts: retry.read("max_attempts", |json| json.whole_number(u32::MAX))?,

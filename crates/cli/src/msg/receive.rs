@@ -15,7 +15,7 @@ use crate::view::hold::held_back;
 
 #[derive(Debug, Args)]
 pub(super) struct Receive {
-    /// The queue, or up to 16 queues; messages of earlier queues come first
+    /// The queue, or up to 16 queues; undos and later steps of sagas come first, then the messages of earlier queues
     #[arg(required = true, num_args = 1..=16, value_name = "QUEUE")]
     queues: Vec<String>,
     /// The maximum number of messages, 1 to 1000

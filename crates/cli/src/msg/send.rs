@@ -109,9 +109,9 @@ impl Send {
         message = with(message, self.content_type.as_ref(), NewMessage::content_type);
         message = with(message, self.correlation_id.as_ref(), NewMessage::correlation_id);
         message = with(message, self.reply_to.as_ref(), NewMessage::reply_to);
-        message = with(message, self.group.as_ref(), NewMessage::group);
+        message = with(message, self.group.as_ref().filter(|group| !group.is_empty()), NewMessage::group);
         message = with(message, self.priority, NewMessage::priority);
-        message = with(message, self.dedup.as_ref(), NewMessage::dedup);
+        message = with(message, self.dedup.as_ref().filter(|id| !id.is_empty()), NewMessage::dedup);
         message = with(message, self.ttl, NewMessage::ttl);
         message = with(message, self.expires_at, NewMessage::expires_at);
         message = with(message, self.max_attempts, NewMessage::max_attempts);

@@ -81,10 +81,16 @@ impl Definition {
         self
     }
 
-    /// How long a finished saga can be looked at, and its id is remembered, 1 s to 366 days. Default 7 days. Make it longer
-    /// than a start can be late: after it, the id starts a new saga.
+    /// How long a finished saga can be looked at, and a repeated start is answered as one, 1 s to 366 days. Default 7 days.
     pub fn retention(mut self, retention: Duration) -> Self {
         self.wire.retention = Some(wire::to_duration(retention));
+        self
+    }
+
+    /// For how long after a saga's end its id is refused, 1 s to 400 days. Default 400 days. A later saga with that id has the same
+    /// idempotency keys, so make it longer than any partner remembers those.
+    pub fn id_retention(mut self, retention: Duration) -> Self {
+        self.wire.id_retention = Some(wire::to_duration(retention));
         self
     }
 
@@ -401,7 +407,8 @@ mod tests {
             .review(Review::new("REVIEW").owner("team").queue("review").after(second * 4))
             .search("input.customer")
             .search("steps.pay.output.id")
-            .retention(second * 5);
+            .retention(second * 5)
+            .id_retention(second * 6);
         let step = |name: &str| v1::SagaStep { name: name.to_owned(), ..Default::default() };
         let after = |steps: &[&str]| Some(v1::SagaAfter { steps: steps.iter().map(|&step| step.to_owned()).collect() });
         let expected = v1::SagaDefinition {
@@ -438,6 +445,7 @@ mod tests {
                 after: seconds(4),
             }),
             retention: seconds(5),
+            id_retention: seconds(6),
             events: None,
             search: vec!["input.customer".to_owned(), "steps.pay.output.id".to_owned()],
         };

@@ -1,6 +1,6 @@
 //! Which saga a record belongs to.
 //!
-//! Once a saga's retention is over, its id can start another one, while the inbox still has the records of the first. So each step has
+//! Once a saga's `id_retention` is over, its id can start another one, while the inbox still has the records of the first. So each step has
 //! an owner record, which tells those sagas apart by their start. The first keeps the plain keys, and each later one gets its own.
 
 use std::time::{Duration, SystemTime};

@@ -275,7 +275,7 @@ impl<I: Inbox> Participant<I> {
         }
         let receiving = more.iter().fold(client.queue(first).worker(), |worker, queue| worker.also(queue));
         // A step that waits here would come before an undo that is due.
-        let mut receiving = worker(receiving.prefetch(0).later_steps_first());
+        let mut receiving = worker(receiving.prefetch(0));
         receiving.answers_checks = shared.inbox.answers_checks();
         if connections.len() == handlers.len() {
             receiving = connections.into_values().fold(receiving, Worker::needing);

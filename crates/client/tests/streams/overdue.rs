@@ -94,7 +94,7 @@ async fn a_participant_reports_its_timeout_and_leaves_the_order_to_the_server() 
     let participant = Participant::new(&server.client(), MemoryInbox::new()).timeout(TIMEOUT);
     tokio::spawn(participant.step("pay", endless).undo("void", endless).run(pending()));
     until("an overdue extension", || server.lock().overdue > 0).await;
-    assert!(server.lock().received.values().all(|(request, _)| request.later_steps_first && request.queue == "pay"));
+    assert!(server.lock().received.values().all(|(request, _)| request.queue == "pay"));
 }
 
 #[tokio::test]

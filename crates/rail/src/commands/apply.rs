@@ -2,7 +2,6 @@
 //! with it, or writes them to one.
 
 mod draining;
-mod keys;
 mod rules;
 mod validate;
 
@@ -75,7 +74,7 @@ pub(crate) async fn apply(args: ApplyArgs, format: Format) -> Result<Exit, Failu
 }
 
 async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<Exit, Failure> {
-    let (wanted, found, changes) = plan(client, &args.files).await?;
+    let (found, changes) = plan(client, &args.files).await?;
     print(&changes, format)?;
     for there in &found {
         rules::check_count(client, there, &changes).await?;
@@ -86,9 +85,6 @@ async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<E
             super::saga::advise(file);
             super::saga::advise_of_events(&client.in_namespace(&change.namespace), file).await?;
         }
-    }
-    for there in &found {
-        keys::advise(&client.in_namespace(&there.namespace.name), &wanted, there, &changes).await?;
     }
     if changes.is_empty() || args.dry_run {
         return Ok(Exit::Ok);
@@ -119,7 +115,7 @@ async fn carry_out(client: &Client, args: ApplyArgs, format: Format) -> Result<E
 /// Exits with 1 if there is a difference, as `diff` does.
 pub(crate) async fn diff(args: DiffArgs, format: Format) -> Result<Exit, Failure> {
     let client = args.connection.patient_client()?;
-    let (_, _, changes) = plan(&client, &args.files).await?;
+    let (_, changes) = plan(&client, &args.files).await?;
     print(&changes, format)?;
     Ok(if changes.is_empty() { Exit::Ok } else { Exit::Failed })
 }
@@ -207,8 +203,8 @@ fn print(changes: &[Change], format: Format) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The wanted and the current state of the files' namespaces, and the changes to make.
-async fn plan(client: &Client, files: &Files) -> Result<(Topology, Vec<There>, Vec<Change>), Failure> {
+/// The current state of the files' namespaces, and the changes to make.
+async fn plan(client: &Client, files: &Files) -> Result<(Vec<There>, Vec<Change>), Failure> {
     let mut wanted = Topology::default();
     for file in &files.files {
         let next = "the keys and values are described in https://github.com/ticketrail/ticketrail/blob/main/docs/how-to/queues-from-a-file.md";
@@ -258,7 +254,7 @@ async fn plan(client: &Client, files: &Files) -> Result<(Topology, Vec<There>, V
     for there in &found {
         refuse_hidden(&client.in_namespace(&there.namespace.name), &changes).await?;
     }
-    Ok((wanted, found, changes))
+    Ok((found, changes))
 }
 
 /// Fails if a change in the client's namespace is about a name that it may not view: what looks new may exist, and be replaced.

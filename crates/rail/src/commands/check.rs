@@ -271,6 +271,12 @@ fn no_worker(workers: &QueueWorkers, level: Option<Level>) -> Option<Figure> {
     }
 }
 
+/// The workers with a handler that has reported no progress for 15 minutes.
+fn silent(workers: &QueueWorkers) -> Option<Figure> {
+    let silent = workers.workers.iter().filter(|worker| worker.silent_since.is_some()).count() as u64;
+    (silent > 0).then(|| count("silent", "workers have a handler that may be hung", silent, Some(1), None))
+}
+
 /// Seconds, rounded to milliseconds.
 fn seconds(duration: Duration) -> f64 {
     millis(duration) as f64 / 1_000.0
@@ -308,6 +314,7 @@ fn judge_with_workers(queue: &QueueInfo, workers: Option<&QueueWorkers>, thresho
         figures.push(rate(queue, thresholds.rate_warn, thresholds.rate_crit));
     }
     figures.extend(workers.and_then(|workers| no_worker(workers, thresholds.no_worker)));
+    figures.extend(workers.and_then(silent));
     let bounded = figures.iter().any(|figure| figure.warn.is_some() || figure.crit.is_some());
     let health = figures.iter().map(|figure| figure.health).max().unwrap_or(Health::Ok);
     let health = if bounded { health } else { Health::Unknown };

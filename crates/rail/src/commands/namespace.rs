@@ -8,7 +8,6 @@ use ticketrail_client::{Admin, NamespaceInfo, QueueConfig};
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;
 use crate::exit::{Exit, Failure};
-use crate::key_advice;
 use crate::output::{self, Card, Format, Row};
 use crate::settings::{self, SETTINGS, SettingsArgs};
 
@@ -118,8 +117,7 @@ async fn carry_out(admin: Admin, verb: Verb, format: Format) -> Result<Exit, Fai
                 settings::fill(&mut defaults, &found.defaults);
                 makes = auto_create.unwrap_or(found.auto_create);
             }
-            admin.set_namespace(&name, defaults.clone(), makes).await?;
-            key_advice::warn_of_defaults(&name, &defaults);
+            admin.set_namespace(&name, defaults, makes).await?;
             show(&admin, &name, format).await
         }
         Verb::Show { name } => show(&admin, &name, format).await,

@@ -13,10 +13,10 @@ use crate::confirm::{Sure, confirm};
 use crate::connect::{Connection, Scope};
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Card, Format};
+use crate::parse;
 use crate::settings::SettingsArgs;
 use crate::view::queue::{QueueCard, QueueLine, dead_letter_queue};
 use crate::view::queue_workers::WorkersView;
-use crate::{key_advice, parse};
 
 #[derive(Debug, Args)]
 pub(crate) struct QueueArgs {
@@ -144,10 +144,7 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
                 Err(Error::Refused(refusal)) if if_not_exists && refusal.reason == Reason::QueueExists => {
                     output::say(format!("queue {queue} already exists"));
                 }
-                made => {
-                    made?;
-                    key_advice::warn_of_queue(&admin, &admin.queue(&queue).await?).await?;
-                }
+                made => drop(made?),
             }
             changed(&admin, &queue, format).await
         }
@@ -171,9 +168,7 @@ async fn carry_out(client: &Client, verb: Verb, format: Format) -> Result<Exit, 
             }
             let sets_key_by = crate::settings::has_key_by(&settings);
             admin.update_queue(&queue, settings).await?;
-            let updated = admin.queue(&queue).await?;
-            key_advice::warn_of_queue(&admin, &updated).await?;
-            if sets_key_by && let Some(note) = keys::older_messages(&updated) {
+            if sets_key_by && let Some(note) = keys::older_messages(&admin.queue(&queue).await?) {
                 output::say(note);
             }
             changed(&admin, &queue, format).await

@@ -4,7 +4,6 @@ mod cancel;
 mod events;
 mod file;
 mod graph;
-mod keys;
 pub(super) mod list;
 mod migrate;
 mod older;
@@ -22,7 +21,6 @@ use ticketrail_client::saga::Saga;
 
 pub(super) use self::events::advise_of_events;
 pub(super) use self::file::advise;
-pub(super) use self::keys::KeySources;
 pub(super) use self::older::advise_of_older;
 use crate::confirm::{Sure, confirm};
 use crate::connect::Connection;

@@ -367,9 +367,13 @@ async fn publish(client: &Client, args: Publish, format: Format) -> Result<Exit,
     };
     let mut event = NewEvent::new(body)
         .event_type(args.event_type.unwrap_or_default())
-        .content_type(args.content_type.unwrap_or_default())
-        .event_id(args.event_id.unwrap_or_default())
-        .aggregate(args.aggregate.unwrap_or_default(), args.aggregate_version);
+        .content_type(args.content_type.unwrap_or_default());
+    if let Some(id) = args.event_id.filter(|id| !id.is_empty()) {
+        event = event.event_id(id);
+    }
+    if let Some(aggregate) = args.aggregate.filter(|aggregate| !aggregate.is_empty()) {
+        event = event.aggregate(aggregate, args.aggregate_version);
+    }
     for (key, value) in args.tags {
         event = event.tag(key, value);
     }

@@ -16,6 +16,8 @@ pub(crate) struct SagaTable {
     #[serde(skip_serializing_if = "Option::is_none")]
     retention: Option<Span>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    id_retention: Option<Span>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) events: Option<EventsTable>,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) cancelled: EndTable,
@@ -174,6 +176,7 @@ impl SagaTable {
         Self {
             deadline: span(wire.deadline),
             retention: span(wire.retention),
+            id_retention: span(wire.id_retention),
             events: wire.events.map(|it| EventsTable { queue: it.queue, start: it.start, cancel: it.cancel }),
             cancelled: EndTable { status: cancelled.status, publish: cancelled.publish },
             review: wire.review.map(|it| ReviewTable {

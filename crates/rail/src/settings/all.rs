@@ -72,9 +72,9 @@ settings! {
     /// Dead-letter a message after this many failures, 1 to 100; 0: no limit [default: 20]
     #[arg(long, value_name = "N")]
     max_attempts: Option<u32> => ATTEMPTS, "max attempts", zero_is_none;
-    /// The period in which failures are counted [default: 24h]
+    /// Count only the failures within this time, not counting backoff; 0s: count all [default: 0s]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
-    failure_window: Option<Duration> => DURATION, "failure window";
+    failure_window: Option<Duration> => DURATION, "failure window", zero_is_none;
     /// The base of the exponential backoff; the n-th delay is 50 to 100 % of base * 2^n [default: 1s]
     #[arg(long, value_parser = parse::duration, value_name = "DURATION")]
     backoff_base: Option<Duration> => DURATION, "backoff base";
@@ -87,7 +87,7 @@ settings! {
     /// What happens to messages that have exhausted their attempts [default: dead-letter]
     #[arg(long, value_enum)]
     on_exhausted: Option<Exhausted> => ON_EXHAUSTED, "when attempts are used up";
-    /// What happens to a group when its first message is dead-lettered [default: continue]
+    /// What happens to a group when its first message is dead-lettered [default: block]
     #[arg(long, value_enum)]
     on_group_failure: Option<GroupFailure> => ON_GROUP_FAILURE, "when a group's head dies";
     /// The time to live of messages that do not set one; 0s: they do not expire [default: 0s]

@@ -22,6 +22,12 @@ pub(super) fn check(rules: &Rules) -> Result<(), String> {
     }
 }
 
+/// Whether a queue is about to take its keys from a tag or the group. The steps of sagas must have their `key` first.
+pub(super) fn needs_step_keys(found: &QueueInfo, wanted: &QueueConfig) -> bool {
+    let is_new = wanted.key_by != found.settings.key_by;
+    is_new && wanted.key_by.as_deref().is_some_and(|source| source == "group" || source.starts_with("tag:"))
+}
+
 /// A queue as an export has it, and what that leaves out: without `key_by`, a new queue would refuse rules and limits of keys.
 pub(super) fn table(queue: &QueueInfo, there: &There) -> (QueueTable, Vec<&'static str>) {
     let defaults = &there.namespace.defaults;

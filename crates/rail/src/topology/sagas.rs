@@ -53,7 +53,7 @@ pub(super) fn change(namespace: &str, found: Option<&Definition>, file: &SagaFil
     if found.as_ref() == Some(&wanted) {
         return None;
     }
-    let settings = ["deadline", "retention", "events", "cancelled", "review", "search"];
+    let settings = ["deadline", "retention", "id_retention", "events", "cancelled", "review", "search"];
     let mut differences = compare::differences(&settings, found.as_ref(), &wanted);
     let (from, to) = (found.as_ref().map(|found| names(&found.steps)), Some(names(&wanted.steps)));
     if from != to {

@@ -226,16 +226,6 @@ impl ScheduleTable {
         [&self.queue, &self.dead_letter_queue, &self.reply_to].into_iter().filter(|queue| !queue.is_empty())
     }
 
-    /// Whether it sends messages to `queue` that have no value for `key_by`.
-    pub(crate) fn lacks_key(&self, queue: &str, key_by: &str) -> bool {
-        let value = match key_by.split_once(':') {
-            Some(("header", name)) => self.headers.get(name),
-            Some((_, name)) => self.tags.get(name),
-            None => Some(&self.group),
-        };
-        self.queue == queue && !key_by.is_empty() && value.is_none_or(String::is_empty)
-    }
-
     /// Whether its runs start sagas of this definition.
     pub(crate) fn starts(&self, definition: &str) -> bool {
         self.saga == definition
@@ -270,8 +260,10 @@ impl ScheduleTable {
             .message_type(&self.message_type)
             .correlation_id(&self.correlation_id)
             .reply_to(&self.reply_to)
-            .group(&self.group)
             .dead_letter_queue(&self.dead_letter_queue);
+        if !self.group.is_empty() {
+            message = message.group(&self.group);
+        }
         message = self.tags.iter().fold(message, |message, (key, value)| message.tag(key, value));
         message = self.headers.iter().fold(message, |message, (name, value)| message.header(name, value));
         message = self.priority.into_iter().fold(message, NewMessage::priority);
@@ -289,8 +281,8 @@ impl ScheduleTable {
             .content_type(&self.content_type)
             .event_type(&self.message_type)
             .correlation_id(&self.correlation_id)
-            .reply_to(&self.reply_to)
-            .aggregate(&self.aggregate, 0);
+            .reply_to(&self.reply_to);
+        let event = if self.aggregate.is_empty() { event } else { event.aggregate(&self.aggregate, 0) };
         let event = self.tags.iter().fold(event, |event, (key, value)| event.tag(key, value));
         self.headers.iter().fold(event, |event, (name, value)| event.header(name, value))
     }

@@ -24,6 +24,7 @@ struct WorkerView {
     last_seen_at: String,
     waiting: bool,
     leases: u64,
+    silent_since: Option<String>,
 }
 
 impl WorkersView {
@@ -42,6 +43,7 @@ impl WorkersView {
             last_seen_at: timestamp(worker.last_seen_at),
             waiting: worker.waiting,
             leases: worker.leases,
+            silent_since: worker.silent_since.map(timestamp),
         };
         Self {
             feeds_saga: queue.feeds_saga.clone(),
@@ -54,10 +56,11 @@ impl WorkersView {
 
     /// A summary, and a line for each worker.
     pub(crate) fn fields(&self) -> Vec<(&'static str, String)> {
-        let line = |WorkerView { name, last_seen_at, waiting, leases }: &WorkerView| {
+        let line = |WorkerView { name, last_seen_at, waiting, leases, silent_since }: &WorkerView| {
             let name = if name.is_empty() { "(no name)" } else { name };
             let seen = if *waiting { "waiting for messages".to_owned() } else { format!("last seen {last_seen_at}") };
-            ("  worker", format!("{name}: {leases} leased, {seen}"))
+            let silent = silent_since.as_ref().map(|at| format!("; a handler may be hung: no progress since {at}"));
+            ("  worker", format!("{name}: {leases} leased, {seen}{}", silent.unwrap_or_default()))
         };
         [("workers", self.summary.clone())].into_iter().chain(self.workers.iter().flatten().map(line)).collect()
     }

@@ -57,6 +57,7 @@ fn a_copy_keeps_the_order_and_the_times_of_each_group() {
 fn dead_letters_are_copied_in_order_and_with_their_policy() {
     let server = Server::start(&[]);
     server.until_it_keeps_an_audit_log();
+    rail(&server, "queue create jobs --on-group-failure continue");
     for (body, priority) in [("first", 1), ("second", 9)] {
         rail(
             &server,

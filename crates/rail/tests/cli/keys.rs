@@ -1,7 +1,6 @@
 //! `rail queue keys` and `rail queue key`, keys in files, and what other commands say of a held key.
 
 mod operations;
-mod warnings;
 
 use serde_json::{Value, json};
 
@@ -202,14 +201,13 @@ fn a_queue_that_has_lost_its_key_by_is_exported_and_made_plain() {
 fn a_step_has_a_key_where_its_queue_has_key_by() {
     let server = Server::start(&[]);
     let saga = "deadline: 15m, steps: [{name: print, queue: labels, key: input.seller}]";
-    let warning = "the key of step print is ignored, because queue labels has no key_by";
-    server.rail_with(&["saga", "apply", "-", "--dry-run"], &format!("{{saga: order, {saga}}}")).ends(0).says(warning);
-    let sagas = format!("sagas: {{order: {{{saga}}}}}\n");
-    with_file(&server, "apply --dry-run", &sagas).ends(0).says(warning);
-    let applied =
-        with_file(&server, "apply --yes", &format!("{sagas}queues: {{labels: {{key_by: group, key_max_depth: 100}}}}"))
-            .ends(0);
-    assert!(!applied.stderr.contains("warning"), "{}", applied.stderr);
+    let keyless = "{saga: order, deadline: 15m, steps: [{name: print, queue: labels}]}";
+    run(&server, "queue create labels").ends(0);
+    server.rail_with(&["saga", "apply", "-"], keyless).ends(0);
+    run(&server, "queue update labels --key-by group").ends(2).says("without a `key`");
+    let both = format!("{{sagas: {{order: {{{saga}}}}}, queues: {{labels: {{key_by: group}}}}}}");
+    with_file(&server, "apply --yes", &both).ends(0);
+    server.rail_with(&["saga", "apply", "-"], keyless).ends(2).says("give the step a `key`");
     prints(&server, "saga graph order", "queue labels, key input.seller");
     prints(&server, "export", "key = \"input.seller\"");
 

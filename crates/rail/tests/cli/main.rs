@@ -26,6 +26,7 @@ mod sagas;
 mod schedules;
 mod serve;
 mod server;
+mod silent_handlers;
 mod singletons;
 mod stuck_sagas;
 mod teams;

@@ -85,7 +85,7 @@ fn only_a_file_with_their_section_prunes_sagas_and_schedules() {
     with_file(&server, "apply --yes", &page).ends(0);
     rail(&server, "saga start count-stock s-1 x").ends(0);
     assert_eq!(pruned(&server, "queues: {other: {}}"), ["create queue other"]);
-    assert_eq!(pruned(&server, "queues: {other: {}}\nsagas:\nschedules:"), ["create queue other"]);
+    with_file(&server, "apply --yes --prune", "queues: {other: {}}\nsagas:\nschedules:").ends(2).says("is empty");
     // A schedule that stays keeps its definition.
     assert_eq!(pruned(&server, "sagas: {}"), [""; 0]);
     assert_eq!(pruned(&server, "schedules: {}"), ["delete schedule nightly-report", "delete schedule stock"]);

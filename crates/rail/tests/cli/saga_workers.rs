@@ -87,17 +87,14 @@ fn the_script_rejects_such_an_undo_if_its_step_is_in_doubt() {
 }
 
 #[test]
-fn later_steps_come_first_only_on_request() {
-    let work: &[&str] = &["work", "money.hold", "parcel.send", "--exec", "echo $RAIL_SAGA_ID >> jobs"];
-    for (option, jobs, warnings) in [(None, "a\nb\na\nb", 1), (Some("--later-steps-first"), "a\na\nb\nb", 0)] {
-        let server = Server::start(&[]);
-        server.rail_with(&["saga", "apply", "-"], &block("saga: shop\n")).ends(0);
-        for id in ["a", "b"] {
-            server.rail(&["saga", "start", "shop", id, "espresso"]).ends(0);
-        }
-        let worker = Background::rail(&server, &[work, option.as_slice()].concat());
-        let all = poll(DEADLINE, || Ok(Some(written(&server, "jobs")).filter(|all| all.lines().count() == 4)));
-        assert_eq!(all.expect("four jobs"), jobs);
-        assert_eq!(worker.said().matches("add --later-steps-first").count(), warnings);
+fn later_steps_come_first_whatever_the_order_of_the_queues() {
+    let server = Server::start(&[]);
+    server.rail_with(&["saga", "apply", "-"], &block("saga: shop\n")).ends(0);
+    for id in ["a", "b"] {
+        server.rail(&["saga", "start", "shop", id, "espresso"]).ends(0);
     }
+    let _worker =
+        Background::rail(&server, &["work", "money.hold", "parcel.send", "--exec", "echo $RAIL_SAGA_ID >> jobs"]);
+    let all = poll(DEADLINE, || Ok(Some(written(&server, "jobs")).filter(|all| all.lines().count() == 4)));
+    assert_eq!(all.expect("four jobs"), "a\na\nb\nb");
 }

@@ -33,7 +33,7 @@ pub(super) fn lines<'a>(input: impl Read + 'a, args: &'a Send) -> impl Iterator<
         let (number, bytes) = (line.number, line.bytes.len());
         let message = if args.jsonl {
             let message = json_line::parse(&line.bytes, &args.queue).map_err(|what| Mistake::new(number, what))?;
-            if args.without_dedup { message.dedup("") } else { message }
+            if args.without_dedup { message.without_dedup() } else { message }
         } else {
             NewMessage::new(line.bytes)
         };

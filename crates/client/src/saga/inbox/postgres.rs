@@ -8,7 +8,7 @@ mod steps;
 
 use std::borrow::Cow;
 use std::convert::Infallible;
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -59,17 +59,13 @@ tokio::task_local! {
     static IN_TRANSACTION: ();
 }
 
-/// Warns once if a handler makes a direct call in the inbox's transaction.
-pub(crate) fn warn_in_transaction(operation: Operation) {
-    static WARNED: Once = Once::new();
-    if IN_TRANSACTION.try_with(|()| ()).is_ok() {
-        WARNED.call_once(|| {
-            tracing::warn!(
-                operation = operation.as_str(),
-                "a direct call inside a transaction takes effect even if the transaction rolls back; use the outbox, or return a commit"
-            );
-        });
+/// Refuses a direct call of a handler that runs in the inbox's transaction.
+pub(crate) fn refuse_in_transaction(operation: Operation) -> Result<(), crate::Error> {
+    if IN_TRANSACTION.try_with(|()| ()).is_err() {
+        return Ok(());
     }
+    let got = format!("a direct {} inside a transaction, which a rollback would not take back", operation.as_str());
+    Err(crate::Error::Config { expected: "the outbox or a returned commit", got })
 }
 
 /// An inbox in the table `ticketrail_inbox` of a PostgreSQL database. Any number of workers can share it.

@@ -79,7 +79,8 @@ fn words(choice: &str) -> Markup {
 }
 
 fn attempts(most: u32, window: Option<Duration>) -> Markup {
-    html! { @if most == 0 { "no limit" } @else { (most) " within " (window.map(short).unwrap_or_default()) } }
+    let window = window.filter(|window| !window.is_zero());
+    html! { @if most == 0 { "no limit" } @else { (most) @if let Some(window) = window { " within " (short(window)) } } }
 }
 
 /// Anybody who may change a queue sets this text, so it becomes a link only if it is the address of a page.

@@ -63,6 +63,9 @@ fn table(look: &Look, known: &QueueWorkers) -> Markup {
                 }
                 td {
                     @if worker.waiting { (chip("good", "waiting now")) } @else { (ago(worker.last_seen_at, look.now)) }
+                    @if let Some(at) = worker.silent_since {
+                        " " (chip("warn", "may be hung")) " no progress " (since(at, look.now))
+                    }
                 }
                 td.n { (number(worker.leases)) }
             }

@@ -34,7 +34,7 @@ pub(super) fn of<'a>(batch: &[&'a Change]) -> Vec<(&'a str, KeyRule)> {
 }
 
 /// The rules of a queue once the changes are made.
-pub(super) fn after(there: &There, queue: &str, changes: &[Change]) -> Rules {
+fn after(there: &There, queue: &str, changes: &[Change]) -> Rules {
     let mut rules = there.rules.get(queue).cloned().unwrap_or_default();
     let own: Vec<&Change> =
         changes.iter().filter(|change| queue_of(change) == Some((&there.namespace.name, queue))).collect();

@@ -8,9 +8,9 @@ use ticketrail_client::{Admin, Error, KeyHoldReason, KeyInfo, ListKeys, QueueInf
 
 use crate::exit::{Exit, Failure};
 use crate::output::{self, Format};
+use crate::parse;
 use crate::settings::rule::RuleTable;
 use crate::view::key::KeyLine;
-use crate::{key_advice, parse};
 
 /// The most keys in a page, and so in a list of the largest.
 const PAGE: u32 = 1_000;
@@ -189,7 +189,6 @@ pub(super) async fn change(admin: &Admin, verb: Verb, format: Format) -> Result<
         }
     }
     let (key, queue) = (admin.key(queue, key).await?, admin.queue(queue).await?);
-    key_advice::warn_of_leftovers(admin, &queue).await?;
     output::card(format, &KeyLine::new(key, cluster_time(&queue)))?;
     Ok(Exit::Ok)
 }

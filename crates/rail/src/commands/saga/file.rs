@@ -23,7 +23,6 @@ pub(super) async fn apply(client: &Client, files: &[PathBuf], dry_run: bool, for
         check(client, file).await?;
         advise(file);
         super::advise_of_events(client, file).await?;
-        super::keys::advise_of_keys(client, file).await?;
         if admin.views_all_names().await? {
             check_names(client, file).await?;
         }

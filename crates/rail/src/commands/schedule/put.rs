@@ -155,8 +155,10 @@ impl Put {
     fn message(&self, body: Bytes) -> NewMessage {
         let mut message = NewMessage::new(body)
             .message_type(self.message_type.clone().unwrap_or_default())
-            .content_type(self.content_type.clone().unwrap_or_default())
-            .group(self.group.clone().unwrap_or_default());
+            .content_type(self.content_type.clone().unwrap_or_default());
+        if let Some(group) = self.group.as_ref().filter(|group| !group.is_empty()) {
+            message = message.group(group);
+        }
         for (key, value) in &self.tags {
             message = message.tag(key, value);
         }
@@ -176,8 +178,10 @@ impl Put {
     fn event(&self, body: Bytes) -> NewEvent {
         let mut event = NewEvent::new(body)
             .event_type(self.message_type.clone().unwrap_or_default())
-            .content_type(self.content_type.clone().unwrap_or_default())
-            .aggregate(self.aggregate.clone().unwrap_or_default(), 0);
+            .content_type(self.content_type.clone().unwrap_or_default());
+        if let Some(aggregate) = self.aggregate.as_ref().filter(|aggregate| !aggregate.is_empty()) {
+            event = event.aggregate(aggregate, 0);
+        }
         for (key, value) in &self.tags {
             event = event.tag(key, value);
         }

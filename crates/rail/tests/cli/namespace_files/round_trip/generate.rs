@@ -254,7 +254,8 @@ impl Generator {
         }
         let review = json!({"status": self.text(), "owner": self.text(), "queue": self.name(), "after": self.span(SECOND, YEAR)});
         let cancelled = json!({"status": self.text(), "publish": self.name()});
-        let more = json!({"review": self.some_of(review), "cancelled": self.some_of(cancelled), "retention": self.span(SECOND, YEAR)});
+        let more = json!({"review": self.some_of(review), "cancelled": self.some_of(cancelled), "retention": self.span(SECOND, YEAR),
+            "idRetention": self.span(SECOND, YEAR)});
         let mut search = vec!["input.customer", "input[\"e-mail #1\"]", "input.tags[0]"];
         search.truncate(self.rng.usize(1..=search.len()));
         let more = with(more, json!({"search": search}));
