@@ -70,6 +70,8 @@ pub(super) type Call = (&'static str, Value);
 pub(super) struct Generator {
     rng: Rng,
     names: Vec<String>,
+    /// Whether a queue may take its keys from a tag or the group.
+    needs_step_keys: bool,
 }
 
 impl Generator {
@@ -77,7 +79,7 @@ impl Generator {
         let mut rng = Rng::with_seed(seed);
         let mut names: Vec<String> = NAMES.split(' ').map(str::to_owned).collect();
         rng.shuffle(&mut names);
-        Self { rng, names }
+        Self { rng, names, needs_step_keys: false }
     }
 
     pub(super) fn namespace(mut self) -> Vec<Call> {
@@ -180,6 +182,7 @@ impl Generator {
             "keyMaxDepth": self.count(0, u64::MAX),
         });
         let key_by = self.one(&["group", "header:seller", "tag:a #1", "header:Küche: 007"]);
+        self.needs_step_keys |= !key_by.starts_with("header:");
         with(self.some_of(limits), json!({"keyBy": key_by, "maxWait": "0s"}))
     }
 
@@ -225,7 +228,8 @@ impl Generator {
             let step =
                 json!({"undo": it.name(), "window": it.span(SECOND, deadline), "retry": it.retry(), "optional": true});
             let key = it.one(&["input.seller", "input[\"store #1\"]"]);
-            with(it.some_of(step), json!({"name": name, "queue": it.name(), "key": it.maybe(key)}))
+            let key = if it.needs_step_keys { key.into() } else { it.maybe(key) };
+            with(it.some_of(step), json!({"name": name, "queue": it.name(), "key": key}))
         };
         let mut signal = json!({"window": self.span(SECOND, deadline), "optional": true});
         if has_events {
