@@ -46,10 +46,10 @@ async function busyQueue(t: TestContext, ...answers: Answer[]) {
       return (answers.shift() ?? accept)(names, context);
     }),
   );
-  const send = (type: string, options: { signal?: AbortSignal; timeoutMs?: number; bytes?: number } = {}) =>
+  const send = (type: string, { bytes = 1, ...options }: { signal?: AbortSignal; timeoutMs?: number; bytes?: number } = {}) =>
     client
       .queue("q")
-      .send(new Uint8Array(options.bytes ?? 1), { ...options, type })
+      .send(new Uint8Array(bytes), { ...options, type })
       .then(({ id }) => id);
   holding = Array.from({ length: 4 }, () => send("held", { timeoutMs: 120_000 }));
   await until("four calls in flight", () => held >= 4);
