@@ -43,10 +43,10 @@ impl<'a> Addresses<'a> {
         self.given.give(Hints::Fixed { address, cluster_id: cluster_id.to_owned() });
     }
 
-    /// A driver with this value in `TICKETRAIL_FOLLOW_HINTS`.
+    /// A driver with this value in `TICKETRAIL_FOLLOW_HINTS`; empty: the variable is not set.
     fn driver(&self, follow_hints: &str) -> anyhow::Result<Driver> {
-        let variables = [("TICKETRAIL_FOLLOW_HINTS", follow_hints.into())];
-        self.stage.driver_with_variables(&variables, json!({"addresses": self.given.addresses()}))
+        let variable = (!follow_hints.is_empty()).then(|| ("TICKETRAIL_FOLLOW_HINTS", follow_hints.into()));
+        self.stage.driver_with_variables(variable.as_slice(), json!({"addresses": self.given.addresses()}))
     }
 
     /// Sends until the hinted address has had a call, and returns how many sends that took.
