@@ -56,7 +56,17 @@ pub(super) const CRATES: &[Row] = &[
     Row {
         package: "ticketrail-input",
         uses: &[],
-        outside: Some(&["encoding_rs", "humantime", "jiff", "serde", "serde-saphyr", "serde_json", "strsim", "toml"]),
+        outside: Some(&[
+            "encoding_rs",
+            "humantime",
+            "jiff",
+            "serde",
+            "serde-saphyr",
+            "serde_json",
+            "strsim",
+            "toml",
+            "toml_parser",
+        ]),
         outside_in_tests: &[],
         never_reaches: &["tokio", "tonic", "librocksdb-sys"],
     },
